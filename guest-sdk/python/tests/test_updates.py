@@ -19,7 +19,7 @@ from test_results import ALLOWED, Name, Scaled, circular, locked
 from test_values import Point
 from vectors import store, stored
 
-from bellwether_guest import EncodeError, Error, testing
+from bellwether_guest import Cache, EncodeError, Error, testing
 from bellwether_guest._foreign import TYPESCRIPT
 from bellwether_guest._memory import caches
 from bellwether_guest._values import encode
@@ -108,7 +108,7 @@ def test_field_keeps_the_form_of_rust(old, value, new):
         (list[Decimal], ["1.0"], lambda old: [*old, Decimal(2)], ["1.0", "2"]),
         (tuple[int, Decimal], [1, "1.0"], lambda _: (1, Decimal(2)), [1, "2"]),
         (Payment, {"a": "1", "b": 1}, lambda _: Payment(Decimal(2)), {"a": Decimal(2), "b": 1}),
-        (Payment | Item, {"a": 1, "b": 1}, lambda _: Item("x"), {"b": 1, "name": "x", "size": "s"}),
+        (Payment | Item, {"a": 1, "b": 1}, lambda _: Item("x"), {"name": "x", "size": "s"}),
         (Payment | dict[str, int], {"a": 1, "b": 1}, lambda _: {"c": 1}, {"c": 1}),
         (record(float), {"count": 0, "other": 0.5, "b": 1}, lambda old: replace(old, other=2), {"count": 0, "other": 2, "b": 1}),
         (record(list[int]), {"count": 0, "other": []}, lambda old: replace(old, other=(1,)), {"count": 0, "other": [1]}),
@@ -134,12 +134,48 @@ def test_exact_form_of_typescript_stays_while_a_part_needs_it():
     assert updated(old, lambda _: 1) == dumps(1)
 
 
-def test_update_stores_no_default_and_does_not_guess_which_item_is_left():
-    older = make_dataclass("Older", [("count", int), ("limit", int, 5)])
-    cache.set_many({"a": {"count": 1, "x": 2}, "b": [{"count": 1, "x": 1}, {"count": 1, "x": 2}]})
-    cache.update("a", lambda old: replace(old, count=2), type=older)
-    cache.update("b", lambda old: old[1:], type=list[older])
-    assert (cache.get("a"), cache.get("b")) == ({"count": 2, "x": 2}, [{"count": 1, "limit": 5}])
+def test_update_does_not_guess_which_item_a_copy_stands_for():
+    entry = dumps([{"a": 1, "x": 1}, {"a": 1, "x": 2}])
+    assert updated(entry, lambda old: old[1:], list[Payment]) == dumps([{"a": 1, "x": 2}])
+    assert updated(entry, lambda _: [Payment(1)], list[Payment]) == dumps([{"a": 1}])
+
+
+def test_update_warns_once_where_set_stores_another_form(recwarn):
+    cache.update("a", lambda _: timedelta(1))
+    cache.update("b", lambda _: Size.SMALL, type=Size)
+    assert not recwarn
+    for key in "cd":
+        cache.update(key, lambda _: {"size": Size.SMALL})
+    [text] = [str(warning.message) for warning in recwarn]
+    assert "`update`" in text and "plain=True" in text and cache.get("d") == {"size": Size.SMALL}
+
+
+@pytest.mark.parametrize("value", [{"size": Size.SMALL}, (1, 2), Counter("a"), [Item("a")], datetime(2026, 1, 2, tzinfo=ZoneInfo("Europe/Oslo"))])
+def test_plain_option_stores_every_value_as_set_does(value):
+    plain = Cache("cases", plain=True)
+    cache.set_many({"set": value, "was plain": {"size": 1}, "was exact": [timedelta(1)]})
+    for key in ("was missing", "was plain", "was exact"):
+        plain.update(key, lambda _: value, value)
+        assert repr(cache.get(key)) == repr(cache.get("set"))
+    assert repr(plain.get_or_compute("a", lambda: value)) == repr(cache.get("a")) == repr(cache.get("set"))
+
+
+def test_plain_option_refuses_a_value_without_a_plain_form_or_of_another_type():
+    plain, value = Cache("cases", plain=True), timedelta(1)
+    for write, argument in ((plain.set, value), (plain.set_if_absent, value), (plain.update, lambda _: value)):
+        with pytest.raises(EncodeError, match="plain=True"):
+            write("a", argument)
+    with pytest.raises(EncodeError, match="has to return a int"):
+        plain.update("a", str, type=int)
+    with pytest.warns(RuntimeWarning, match="is not stored"):
+        assert plain.get_or_compute("a", lambda: value) is value
+    assert not plain.exists("a")
+
+
+def test_dictionary_in_the_exact_form_stays_one():
+    cache.set("a", {"count": 0, "other": timedelta(1)})
+    cache.update("a", count, type=record(timedelta))
+    assert cache.get("a") == {"count": 1, "other": timedelta(1)}
 
 
 def test_exact_form_keeps_the_fields_of_a_later_release():

@@ -13,18 +13,24 @@ from contextlib import suppress
 from typing import Any
 
 from ._errors import DecodeError, EncodeError, Error, InvalidError
-from ._losses import UNDECLARED, Loss, losses
+from ._foreign import TYPESCRIPT
+from ._losses import DERIVED, UNDECLARED, Loss, losses
+from ._reading import noting
 from ._stored_form import StoredForm
 from ._types import annotation, label, named_classes
-from ._values import MISSING, decode, encode, encode_computed, is_exact, read_back
+from ._values import EXACT, MISSING, decode, encode, encode_computed, encode_given, is_exact, read_back
 
 
 class Attempt:
-    def __init__(self, function: Callable[[Any], Any], stored: bytes | None, default: object, wanted: Any) -> None:
+    def __init__(self, function: Callable[[Any], Any], stored: bytes | None, default: object, wanted: Any, *, plain: bool, replace: bool) -> None:
         self.stored = stored
         self._function, self._default, self._wanted = function, default, wanted
-        old = _fresh(default) if stored is None else decode(stored, wanted)
-        self._form = None if stored is None else StoredForm(stored, old, wanted)
+        self._plain = plain
+        with noting() as reading:
+            old = _fresh(default) if stored is None else decode(stored, wanted)
+        self._form = None
+        if stored is not None and not replace and not (plain and stored.startswith((EXACT, TYPESCRIPT))):
+            self._form = StoredForm(stored, old, wanted, reading)
         self._was_plain = (default is not None and default is not MISSING) if stored is None else not is_exact(stored)
         self.result = function(old)
         # The function makes a `defaultdict` of its argument itself, and other languages could not read one.
@@ -34,6 +40,12 @@ class Attempt:
         """The bytes to store, and whether the result comes back changed. Raises `EncodeError` if that would mislead the next update."""
         if (data := self._first_form(self._is_equal)) is not None:
             return data, False
+        # The exact form would freeze what `__post_init__` derives. An entry that has this form may keep data in such attributes.
+        may_derive = self._plain or not is_exact(self.stored or b"")
+        if may_derive and (data := self._first_form(lambda loss: loss == DERIVED or self._is_equal(loss))) is not None:
+            return data, not self._plain
+        if self._plain:
+            return self._plain_form(), False
         try:
             data, _ = encode_computed(self._value, self._wanted)
             if may_be_exact or not is_exact(data):
@@ -50,13 +62,35 @@ class Attempt:
             return data, True
         raise EncodeError(f"the function of `update` {problem}")
 
+    def has_plain_form(self) -> bool:
+        """Whether `set` would store plain data that the type can read."""
+        with suppress(Error):
+            decode(encode(self._value), self._wanted)
+            return True
+        return False
+
+    def _plain_form(self) -> bytes:
+        """It may lose what `set` loses."""
+        data = encode_given(self._value, plain=True)
+        try:
+            with noting() as reading:
+                accepted = losses(self._value, decode(data, self._wanted), self._wanted, reading)
+        except DecodeError as error:
+            raise EncodeError(f"the function of `update` has to return a {label(self._wanted)}: {error.__cause__}") from None
+        return self._first_form(accepted.__contains__) or data
+
     def _first_form(self, allows: Callable[[Loss], bool]) -> bytes | None:
-        found = read_back(self._forms(), self._wanted, lambda read: all(map(allows, losses(self._value, read, self._wanted))))
+        with noting() as reading:
+            found = read_back(self._forms(), self._wanted, lambda read: all(map(allows, losses(self._value, read, self._wanted, reading))))
         return None if found is None else found[0]
 
+    @functools.cached_property
+    def _merged(self) -> bytes | None:
+        return None if self._form is None else self._form.changed_to(self._value)
+
     def _forms(self) -> Iterator[bytes]:
-        if self._form is not None:
-            yield from self._form.changed_to(self._value)
+        if self._merged is not None:
+            yield self._merged
         with suppress(EncodeError):
             yield encode(self._value)
 
@@ -67,7 +101,7 @@ class Attempt:
 
     def _is_harmless(self, loss: Loss) -> bool:
         if loss.given is loss.read:
-            return loss == UNDECLARED or (loss.given in (deque, defaultdict) and loss not in self._losses_of_default)
+            return loss in (UNDECLARED, DERIVED) or (loss.given in (deque, defaultdict) and loss not in self._losses_of_default)
         if all(dataclasses.is_dataclass(kind) or issubclass(kind, enum.Enum) or hasattr(kind, "_fields") for kind in loss):
             # A member of a union has become its sibling, or a class its base.
             return False
@@ -87,7 +121,8 @@ class Attempt:
     @functools.cached_property
     def _losses_of_default(self) -> set[Loss]:
         try:
-            return losses(self._default, decode(encode(self._default), self._wanted), self._wanted)
+            with noting() as reading:
+                return losses(self._default, decode(encode(self._default), self._wanted), self._wanted, reading)
         except Error:
             return set()
 

@@ -39,7 +39,8 @@ class Cache:
 
     Without `expire`, `herd` and stages it has the platform's options; any of them replaces all of those. A stage is the name under which it
     is registered, or `"none"`. Each `version` has its own entries. After a failed computation, nobody tries again for the time `failures`,
-    which replaces the platform's settings for failures.
+    which replaces the platform's settings for failures. With `plain`, every value is stored in the form that all languages share, and comes back
+    as after a `set`, on a miss too.
 
     In the methods, `content` is the data from which a value is computed: the same key with different content is a different entry. `type` is
     what a value is checked against and converted to.
@@ -56,6 +57,7 @@ class Cache:
         compressor: str | None = None,
         version: str | int | None = None,
         failures: Duration | None = None,
+        plain: bool = False,
     ) -> None:
         self.name = text(name, "name")
         self._expire = optional_millis(expire)
@@ -63,6 +65,7 @@ class Cache:
         self._stages = [None if stage is None else text(stage, "stage") for stage in (identity, serializer, compressor)]
         self._version = None if version is None else text(str(version), "version")
         self._failures = None if failures is None else max(millis(failures), 1)
+        self._plain = plain
         self._namespace = (self.name, self._version, identity)
 
     def __repr__(self) -> str:
@@ -178,7 +181,7 @@ class Cache:
     def set_many(self, entries: Mapping[str, object], *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> None:
         """Stores many values, in one round trip to each node of the store. After an error, some of them may be stored."""
         options = _host.cache.SetOptions(content=encode_content(content), expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
-        call(self._handle.set, [(text(key, "key"), encode_given(value)) for key, value in entries.items()], options)
+        call(self._handle.set, [(text(key, "key"), encode_given(value, plain=self._plain)) for key, value in entries.items()], options)
 
     @overload
     def update(
@@ -192,6 +195,7 @@ class Cache:
         tags: Iterable[str] = ...,
         content: object = ...,
         allow_none: bool = ...,
+        replace: bool = ...,
     ) -> R: ...
     @overload
     def update(
@@ -206,6 +210,7 @@ class Cache:
         tags: Iterable[str] = ...,
         content: object = ...,
         allow_none: bool = ...,
+        replace: bool = ...,
     ) -> R: ...
     @overload
     def update(
@@ -220,6 +225,7 @@ class Cache:
         tags: Iterable[str] = ...,
         content: object = ...,
         allow_none: bool = ...,
+        replace: bool = ...,
     ) -> R: ...
     def update(
         self,
@@ -233,16 +239,20 @@ class Cache:
         tags: Iterable[str] = (),
         content: object = MISSING,
         allow_none: bool = False,
+        replace: bool = False,
     ) -> R:
         """Changes an entry without losing the update of another caller. Returns what `function` returned last.
 
         `function` gets the value, or else `default`, and returns the new value, `KEEP` or `DELETE`. It runs again if the entry has changed
         meanwhile, so it should have no other effects. If it raises an exception, nothing is written. `None` counts as a forgotten `return`,
-        unless `allow_none` is true. What the function does not change keeps its stored form, also the fields that `type` does not know.
+        unless `allow_none` is true.
+
+        To a reader of the same type, this is a `get` and a `set`. The entry also keeps the fields that `type` does not know, and the stored form
+        of what has not changed. With `replace`, it keeps nothing of the old value.
 
         With `guard`, a holder that has lost its lock gets `NotHeldError`. The entry keeps its expiry and tags, unless the call has its own.
         """
-        return cast(R, self._update("update", key, expire, tags, content).run(function, default, type, guard, allow_none))
+        return cast(R, self._update("update", key, expire, tags, content).run(function, default, type, guard, allow_none=allow_none, replace=replace))
 
     def increment(self, key: str, by: int = 1, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> int:
         """Adds to a counter, and returns the sum. A missing counter begins at 0, and only then gets `expire`.
@@ -257,7 +267,7 @@ class Cache:
 
     def set_if_absent(self, key: str, value: object, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> bool:
         """Stores a value unless the entry exists. Returns whether the value was stored."""
-        return self._update("set_if_absent", key, expire, tags, content).set_if_absent(encode_given(value))
+        return self._update("set_if_absent", key, expire, tags, content).set_if_absent(encode_given(value, plain=self._plain))
 
     def exists(self, key: str, *, content: object = MISSING) -> bool:
         """Whether the entry exists."""
@@ -306,18 +316,12 @@ class Cache:
     def _update(self, function: str, key: str, expire: Duration | None, tags: Iterable[str], content: object) -> Update:
         _host.require_contract("1.1.0", function)
         options = _host.cache.CommitOptions(expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
-        return Update(self._handle, self.name, text(key, "key"), _entry_options(encode_content(content)), options)
+        return Update(self._handle, self.name, text(key, "key"), _entry_options(encode_content(content)), options, self._plain)
 
     def _lookup(
         self, content: bytes | None, tags: Iterable[str], wanted: object, expire: Duration | Callable[[Any], Duration | None] | None
     ) -> Lookup:
-        # A fixed time is checked before anything is computed.
-        fixed = None if callable(expire) else optional_millis(expire)
-
-        def expire_of(value: object) -> int | None:
-            return optional_millis(expire(value)) if callable(expire) else fixed
-
-        return Lookup(self._handle, self.name, self._namespace, content, texts(tags, "tag"), wanted, expire_of, self._failures)
+        return Lookup(self._handle, self.name, self._namespace, content, texts(tags, "tag"), wanted, expire, self._failures, self._plain)
 
 
 def _stage(name: str | None) -> Any:

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import _host
-from ._arguments import FOREVER, describe
+from ._arguments import FOREVER, Duration, describe, optional_millis
 from ._bindings import drop
 from ._errors import ComputeFailedError, CorruptError, DecodeError, Error, InvalidError, UnavailableError
-from ._fill import fill
+from ._fill import fill, warn_once
 from ._host import call, wait_for
 from ._values import decode
 
@@ -46,8 +46,9 @@ class Lookup:
     content: bytes | None
     tags: list[str]
     wanted: Any
-    expire: Callable[[Any], int | None]
+    expire: Duration | Callable[[Any], Duration | None] | None
     failures: int | None
+    plain: bool
 
     _values: dict[str, Any] = field(default_factory=dict)
     _vacancies: dict[str, Any] = field(default_factory=dict)
@@ -148,7 +149,15 @@ class Lookup:
                 f"the computation got {len(keys)} keys and returned {len(values)} values: return one value for each key, in their order"
             )
         claimed = [(self._vacancies.get(key), value) for key, value in zip(keys, values)]
-        self._values.update(zip(keys, fill(self.handle, self.name, claimed, self.wanted, self.expire(values[0]))))
+        self._values.update(zip(keys, fill(self.handle, self.name, claimed, self.wanted, self._expiry_of(values[0]), plain=self.plain)))
+
+    def _expiry_of(self, value: object) -> int | None:
+        """An unusable one becomes 0. The host refuses that, but counts the value and gives it to those who wait in its process."""
+        try:
+            return optional_millis(self.expire(value) if callable(self.expire) else self.expire)
+        except Exception as why:  # noqa: BLE001 - the function can fail in any way on a value without a lifetime
+            warn_once(self.name, "is not stored", f"`expire` has to give a positive time ({type(why).__name__}: {why})")
+            return 0
 
     def _report_failure(self, key: str, why: str) -> None:
         """Takes the old value if the platform serves it in place of the error."""

@@ -9,7 +9,7 @@ from typing import Any
 from . import _host
 from ._errors import DecodeError, EncodeError, Error, InvalidError, StageError
 from ._host import call, error_of
-from ._values import encode_computed, encode_simplified, is_exact
+from ._values import decode, encode_computed, encode_given, encode_simplified, is_exact
 
 # The caches that have warned, each with what has happened. Once is enough, because the program may well expect it.
 warned: set[tuple[str, str]] = set()
@@ -27,7 +27,11 @@ class _Computed:
     simplified: tuple[Any] | None = None
     error: Error | None = None
 
-    def encode(self, handle: Any) -> None:
+    def encode(self, handle: Any, plain: bool) -> None:
+        if plain:
+            data = encode_given(self.value, plain=True)
+            self.data, self.value = data, decode(data, self.wanted)
+            return
         try:
             self.data, self.value = encode_computed(self.value, self.wanted)
         except InvalidError:
@@ -47,12 +51,12 @@ class _Computed:
         return plain is not None
 
 
-def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, expire: int | None) -> list[Any]:
+def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, expire: int | None, *, plain: bool) -> list[Any]:
     """Each value comes after its vacancy, or after `None`. Returns the values as later hits will, also those that cannot be stored."""
     batch = [_Computed(vacancy, wanted, value) for vacancy, value in values]
     for computed in batch:
         try:
-            computed.encode(handle)
+            computed.encode(handle, plain)
         except (EncodeError, DecodeError) as why:
             warnings.warn(f'a computed value of the cache "{cache}" is not stored: {why}', RuntimeWarning)
     _send([computed for computed in batch if computed.vacancy is not None], expire)

@@ -8,7 +8,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from ._classes import SCALARS, hidden_attributes, is_same
+from ._classes import SCALARS, attributes, hidden_attributes, is_same
+from ._reading import Reading
 from ._types import Source, convert, field_types
 from ._values import encode_given
 
@@ -23,9 +24,12 @@ class Loss(NamedTuple):
 # An attribute or a key that its record does not declare.
 UNDECLARED = Loss(object, object)
 
+# Such an attribute of a class with `__post_init__`, which sets its attributes again at each read.
+DERIVED = Loss(property, property)
 
-def losses(value: Any, read: Any, wanted: Any) -> set[Loss]:
-    """The conversions that the type or a field of a dataclass asks for are no loss."""
+
+def losses(value: Any, read: Any, wanted: Any, reading: Reading) -> set[Loss]:
+    """The conversions that the type or a field of a dataclass asks for are no loss. Nor is what `__post_init__` does to the fields."""
     found: set[Loss] = set()
     pairs = [] if is_same(value, read) else [(_converted(value, wanted), read)]
     while pairs:
@@ -35,11 +39,11 @@ def losses(value: Any, read: Any, wanted: Any) -> set[Loss]:
                 found.add(Loss(int, int))
         elif type(value) is not type(read):
             found.add(Loss(type(value), type(read)))
-        pairs += _pair_parts(value, read, found)
+        pairs += _pair_parts(value, read, found, reading)
     return found
 
 
-def _pair_parts(value: Any, read: Any, found: set[Loss]) -> Iterable[tuple[Any, Any]]:
+def _pair_parts(value: Any, read: Any, found: set[Loss], reading: Reading) -> Iterable[tuple[Any, Any]]:
     """Adds to `found` what is lost besides the parts."""
     kind: Any = type(value)
     if kind not in SCALARS and dataclasses.is_dataclass(value):
@@ -47,8 +51,11 @@ def _pair_parts(value: Any, read: Any, found: set[Loss]) -> Iterable[tuple[Any, 
         if kind is not type(read):
             return [(getattr(value, name), read[name]) for name in names if isinstance(read, dict) and name in read]
         if not all(hasattr(read, name) and is_same(part, getattr(read, name)) for name, part in hidden_attributes(value).items()):
-            found.add(UNDECLARED)
-        return [_pair_field(getattr(value, name), getattr(read, name), field_types(read.__class__)[name]) for name in names]
+            found.add(DERIVED if hasattr(kind, "__post_init__") else UNDECLARED)
+        given, taken = (reading.as_read(it) if reading.record_of(it) else attributes(it) for it in (value, read))
+        return [_pair_field(given[name], taken.get(name), field_types(read.__class__)[name]) for name in names if name in given]
+    if not dataclasses.is_dataclass(read):
+        value, read = reading.as_read(value), reading.as_read(read)
     setting = {deque: "maxlen", defaultdict: "default_factory"}.get(kind)
     if setting and kind is type(read) and getattr(value, setting) != getattr(read, setting):
         found.add(Loss(kind, kind))

@@ -1,96 +1,43 @@
-"""Applies the difference between two items of CBOR to a third one, whose other parts keep their bytes."""
+"""Adds to the result of an update the fields that its reader has ignored, and the stored form of what is unchanged."""
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter, defaultdict, deque
-from typing import NamedTuple
+from collections.abc import Iterator
 
-from ._classes import MAX_DEPTH
-
-# The major types of CBOR.
-UNSIGNED, BYTES, TEXT, ARRAY, MAP, TAG = 0, 2, 3, 4, 5, 6
-
-_NO_LENGTH, _BREAK = 31, 0xFF
-
-# The starts of the tagged items that stand for a map: a `Map` of TypeScript, and an object of Python with one part, such as a dataclass.
-_TAGGED_MAPS = (bytes.fromhex("d90103"), bytes.fromhex("d81b82"))
+from ._items import Item, array_of, map_of
+from ._types import is_instance_of_record
 
 
-class Item(NamedTuple):
-    data: bytes
-    # The items of an array, or those of a map by the bytes of their keys. An item without parts changes only as a whole.
-    parts: list[Item] | dict[bytes, Item] | None = None
-    # What comes before the map in one of `_TAGGED_MAPS`.
-    prefix: bytes = b""
-
-    @property
-    def major(self) -> int:
-        return self.data[0] >> 5
-
-
-def merge(stored: Item, before: Item, after: Item, *, with_defaults: bool = True) -> Item:
-    """`before` is what a program makes of `stored`, and `after` is that with the program's changes."""
-    if before.data == after.data:
+def merge(stored: Item, read: Item, result: Item) -> Item:
+    """`read` is what the reader has taken from `stored`. It has no defaults, and nothing that `__post_init__` has done."""
+    if read.data == result.data:
         return stored
-    kept, old, new = stored.parts, before.parts, after.parts
-    if isinstance(kept, dict) and isinstance(old, dict) and isinstance(new, dict) and before.prefix == after.prefix:
-        merged = {
-            key: merge(kept[key], old[key], item, with_defaults=with_defaults) if key in kept and key in old else item
-            for key, item in new.items()
-            if with_defaults or key in kept or key not in old or old[key].data != item.data
-        }
-        remaining = {key: item for key, item in kept.items() if key in new or key not in old}
-        common = [key for key in old if key in new]
-        is_reordered = list(new)[: len(common)] != common
-        return map_of((merged | remaining if is_reordered else remaining) | merged, stored.prefix)
+    kept, old, new = stored.parts, read.parts, result.parts
+    if isinstance(kept, dict) and isinstance(old, dict) and isinstance(new, dict):
+        ignored = kept.keys() - old.keys()
+        keeps_ignored = ignored and read.record and is_instance_of_record(result.source, read.record)
+        fields = {key: item for key, item in kept.items() if key in new or (keeps_ignored and key in ignored)}
+        fields |= {key: merge(kept[key], old[key], item) if key in kept and key in old else item for key, item in new.items()}
+        # A reader sees the order of a dictionary.
+        if not dataclasses.is_dataclass(result.source) and [key for key in fields if key in new] != list(new):
+            fields = new | fields
+        return map_of(fields, stored.prefix if read.prefix == result.prefix else result.prefix)
     if isinstance(kept, list) and isinstance(old, list) and isinstance(new, list) and len(kept) == len(old):
-        unused: defaultdict[bytes, deque[Item]] = defaultdict(deque)
-        for item, original in zip(old, kept):
-            unused[item.data].append(original)
-        # Of items that look the same to the reader, nothing tells which one the function has removed.
-        counts = Counter(item.data for item in new)
-        for data, forms in unused.items():
-            if counts[data] < len(forms) and len({form.data for form in forms}) > 1:
-                forms.clear()
-        return array_of([equal.popleft() if (equal := unused.get(item.data)) else item for item in new])
-    return after
+        return array_of([item if at is None else merge(kept[at], old[at], item) for item, at in zip(new, _origins(kept, old, new))])
+    return result
 
 
-def parse(data: bytes, start: int = 0, depth: int = 0) -> Item:
-    """The well-formed item that begins at `start`. Raises `ValueError` if it is nested too deeply."""
-    if depth > MAX_DEPTH:
-        raise ValueError("it is nested too deeply")
-    major, small = divmod(data[start], 32)
-    at = start + 1 + (1 << (small - 24) if 24 <= small < 28 else 0)
-    argument = small if small < 24 else int.from_bytes(data[start + 1 : at], "big")
-    has_length = small != _NO_LENGTH
-    if has_length and major not in (ARRAY, MAP, TAG):
-        return Item(data[start : at + argument if major in (BYTES, TEXT) else at])
-    count = {MAP: 2 * argument, TAG: 1}.get(major, argument)
-    parts: list[Item] = []
-    while len(parts) < count if has_length else data[at] != _BREAK:
-        parts.append(parse(data, at, depth + 1))
-        at += len(parts[-1].data)
-    whole = data[start : at if has_length else at + 1]
-    if major == MAP:
-        return Item(whole, {key.data: item for key, item in zip(parts[::2], parts[1::2])})
-    if whole.startswith(_TAGGED_MAPS):
-        last = parts[0].parts[-1] if isinstance(parts[0].parts, list) and parts[0].parts else parts[0]
-        if last.major == MAP:
-            return Item(whole, last.parts, whole[: -len(last.data)])
-    return Item(whole, parts if major == ARRAY else None)
-
-
-def array_of(items: list[Item]) -> Item:
-    return Item(head(ARRAY, len(items)) + b"".join([item.data for item in items]), items)
-
-
-def map_of(items: dict[bytes, Item], prefix: bytes = b"") -> Item:
-    return Item(prefix + head(MAP, len(items)) + b"".join([key + item.data for key, item in items.items()]), items, prefix)
-
-
-def head(major: int, argument: int) -> bytes:
-    if argument < 24:
-        return bytes([major << 5 | argument])
-    power = ((argument.bit_length() - 1) // 8).bit_length()
-    return bytes([major << 5 | 24 + power]) + argument.to_bytes(1 << power, "big")
+def _origins(kept: list[Item], old: list[Item], new: list[Item]) -> Iterator[int | None]:
+    """For each new item of a list, the former place of the same object, or else of an equal one."""
+    places = {id(item.source): at for at, item in enumerate(old) if item.source is not None}
+    same = [places.pop(id(item.source), None) for item in new]
+    equal: defaultdict[bytes, deque[int]] = defaultdict(deque)
+    for place in sorted(set(range(len(old))).difference(same)):
+        equal[old[place].given].append(place)
+    # Of items that look the same to the reader, nothing tells which one the function has removed.
+    for data, count in Counter(item.data for item, at in zip(new, same) if at is None).items():
+        if count < len(equal[data]) and len({kept[at].data for at in equal[data]}) > 1:
+            del equal[data]
+    return (equal[item.data].popleft() if at is None and equal[item.data] else at for item, at in zip(new, same))

@@ -12,6 +12,7 @@ from collections import Counter, OrderedDict, abc, defaultdict, deque
 from contextlib import suppress
 from typing import Any, Final
 
+from . import _reading
 from ._classes import FACTORIES, has_own_factory, is_same, name_of
 from ._errors import InvalidError
 from ._foreign import restore, unquote
@@ -110,6 +111,27 @@ def field_types(record: type) -> dict[str, Any]:
         return typing.get_type_hints(record, localns={record.__name__: record})
     except NameError as why:
         raise InvalidError(f"the annotations of {label(record)} cannot be resolved ({why}): define their types in the module") from why
+
+
+@functools.cache
+def read_fields(record: type) -> dict[str, Any]:
+    """The fields that a record takes from an entry. An `InitVar` is one, although it is never written, and a `ClassVar` is none."""
+    hints = field_types(record)
+    if not dataclasses.is_dataclass(record):
+        return hints
+    written = {field.name for field in dataclasses.fields(record)}
+    only_read = {name: getattr(hint, "type", Any) for name, hint in hints.items() if dataclasses.InitVar in (hint, type(hint))}
+    return {name: hint for name, hint in hints.items() if name in written} | only_read
+
+
+def is_instance_of_record(value: object, record: type) -> bool:
+    """A dictionary has no class to tell the members of a union apart, so its fields decide."""
+    if isinstance(value, dict) and value.keys() <= read_fields(record).keys():
+        # Any exception, because `__post_init__` can refuse a value in its own way.
+        with suppress(Exception):
+            convert(value, record, Source.EXACT)
+            return True
+    return type(value) is record
 
 
 def _expect(value: Any, *kinds: type) -> Any:
@@ -235,7 +257,7 @@ def _convert_tuple(items: abc.Sequence[Any], kind: Any, arguments: tuple[Any, ..
 
 def _convert_record(found: abc.Mapping[Any, Any], record: Any, arguments: tuple[Any, ...], source: Source) -> Any:
     """A dataclass or a `TypedDict`. Unknown fields are left out, so that a release can read what a later one has written."""
-    variables, wanted = dict(zip(getattr(record, "__parameters__", ()), arguments)), field_types(record)
+    variables, wanted = dict(zip(getattr(record, "__parameters__", ()), arguments)), read_fields(record)
     is_dataclass, is_exact = dataclasses.is_dataclass(record), source is Source.EXACT
     values = {}
     for name, item in found.items():
@@ -244,7 +266,16 @@ def _convert_record(found: abc.Mapping[Any, Any], record: Any, arguments: tuple[
                 values[name] = convert(item, substitute(wanted.get(name, Any), variables), source)
             except (TypeError, ValueError) as why:
                 raise TypeError(f"field `{name}`: {why}") from why
-    if not is_dataclass:
+    if reading := _reading.current.get():
+        reading.note_containers(values)
+    instance = _build_record(record, values, is_exact)
+    if reading:
+        reading.note_record(instance, record, values)
+    return instance
+
+
+def _build_record(record: Any, values: dict[str, Any], is_exact: bool) -> Any:
+    if hasattr(record, "__required_keys__"):
         for name in sorted(record.__required_keys__ - values.keys()):
             # With `from __future__ import annotations`, Python counts a `NotRequired` field as required.
             if "NotRequired[" not in str(record.__annotations__[name]):
@@ -253,8 +284,9 @@ def _convert_record(found: abc.Mapping[Any, Any], record: Any, arguments: tuple[
     fields = dataclasses.fields(record)
     later = [field.name for field in fields if not field.init and field.name in values]
     instance = record(**{name: item for name, item in values.items() if name not in later})
-    if hasattr(record, "__post_init__") and not is_exact:
+    if hasattr(record, "__post_init__") and not is_exact and values.keys() <= {field.name for field in fields}:
         # The stored fields have passed `__post_init__` before. It may check them again, but not change them again.
+        # An entry with an `InitVar` has another writer, and `__post_init__` has yet to move that value into the fields.
         later = [field.name for field in fields if field.name in values]
     for name in later:
         # The class can be frozen.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+import warnings
 from collections.abc import Callable
 from typing import Any
 
@@ -26,8 +27,11 @@ class Update:
     key: str
     entry_options: Any
     commit_options: Any
+    plain: bool
 
-    def run(self, function: Callable[[Any], Any], default: object, wanted: object, guard: Guard | MultiGuard | None, allow_none: bool) -> Any:
+    def run(
+        self, function: Callable[[Any], Any], default: object, wanted: object, guard: Guard | MultiGuard | None, *, allow_none: bool, replace: bool
+    ) -> Any:
         if not callable(function):
             raise InvalidError(f"`update` got a {type(function).__name__}: give a function from the old value to the new one")
         if guard is not None and not isinstance(guard, (Guard, MultiGuard)):
@@ -40,7 +44,7 @@ class Update:
             is_resent = has_sent_exact and not may_be_exact and stored == attempt.stored
             has_sent_exact = False
             if not is_resent:
-                attempt = Attempt(function, stored, default, wanted)
+                attempt = Attempt(function, stored, default, wanted, plain=self.plain, replace=replace)
             change = self._change(attempt, allow_none, may_be_exact)
             if guard is not None:
                 _check_held(guard)
@@ -55,6 +59,8 @@ class Update:
             # The host does not know beforehand what a serializer of the platform's own can store.
             may_be_exact = False
             self._commit(decide)
+        if has_sent_exact and attempt.has_plain_form():
+            self._warn_of_classes()
         return attempt.result
 
     def increment(self, by: int) -> int:
@@ -83,8 +89,18 @@ class Update:
         _check_result(attempt.result, allow_none)
         data, is_changed = attempt.encode(may_be_exact=may_be_exact)
         if is_changed:
-            warn_once(self.cache, "comes back changed", "`update` stores it as plain data. To keep its classes, name them in `type=`")
+            remedy = "Name its classes in `type=` and declare its attributes as fields, or accept the change with the cache's `plain=True`"
+            warn_once(self.cache, "comes back changed", f"`update` stores it as plain data. {remedy}")
         return _host.cache.Change_Set(data)
+
+    def _warn_of_classes(self) -> None:
+        change = "`update` keeps them where `set` would store plain data, such as the value of an enum. Other languages may not read them"
+        remedy = f'To store plain data, give a `type=` that restores the classes, or use `Cache("{self.cache}", plain=True)`'
+        try:
+            warn_once(self.cache, "is stored with its classes", f"{change}. {remedy}")
+        except RuntimeWarning as warning:
+            # A filter has made it an error. But the value is written, and a caller would repeat an update that fails.
+            warnings.showwarning(warning, RuntimeWarning, __file__, 0)
 
     def _apply(self, operation: object) -> Any:
         options = _host.cache.SetOptions(self.entry_options.content, self.commit_options.expire, self.commit_options.tags, extension=None)

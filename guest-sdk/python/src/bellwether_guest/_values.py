@@ -81,12 +81,15 @@ def encode_content(content: object) -> bytes | None:
     return None if content is MISSING else encode(content, canonical=True)
 
 
-def encode_given(value: object) -> bytes:
+def encode_given(value: object, *, plain: bool = False) -> bytes:
     """For `set`, which does not know the type of the readers: the plain form if there is one."""
     try:
         return encode(value)
-    except EncodeError:
-        return encode_exact(value)
+    except EncodeError as error:
+        exact = encode_exact(value)
+        if plain:
+            raise EncodeError(f"{error}. The value has no plain form: convert it, or open the cache without `plain=True`") from error
+        return exact
 
 
 def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool]) -> tuple[bytes, Any] | None:
@@ -173,31 +176,26 @@ def _checked(read: Callable[[], Any], wanted: Any) -> Any:
         raise DecodeError(f"the entry's value {problem}: {why}") from why
 
 
-def encode_exact(value: object, *, has_unknown_fields: bool = False) -> bytes:
-    """A dataclass that was read from this form has the fields of a later release as public attributes. The flag leaves these out."""
+def encode_exact(value: object) -> bytes:
     try:
-        return EXACT + cbor2.dumps(_tagged(value, 0, has_unknown_fields))
+        return EXACT + cbor2.dumps(_tagged(value, 0))
     except Exception as why:
         raise _encode_error(value, why) from why
 
 
-def _tagged(value: Any, depth: int, has_unknown_fields: bool) -> Any:
+def _tagged(value: Any, depth: int) -> Any:
     kind = type(value)
     if kind in SCALARS:
         return value
     if depth > MAX_DEPTH:
         raise ValueError("it is nested too deeply, or contains itself")
     if kind is list:
-        return [_tagged(item, depth + 1, has_unknown_fields) for item in value]
+        return [_tagged(item, depth + 1) for item in value]
     if kind is dict and all(type(key) is str for key in value):
-        return {key: _tagged(item, depth + 1, has_unknown_fields) for key, item in value.items()}
+        return {key: _tagged(item, depth + 1) for key, item in value.items()}
     if kind in (Missing, Marker) or not can_build(kind):
         raise TypeError(_no_form(kind))
-    parts: Any = split(value)
-    if has_unknown_fields and dataclasses.is_dataclass(kind):
-        hidden = hidden_attributes(value)
-        parts[-1] = {name: part for name, part in parts[-1].items() if name not in hidden or name.startswith("_")}
-    return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(parts, depth + 1, has_unknown_fields)])
+    return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(split(value), depth + 1)])
 
 
 def _load_exact(data: bytes, named: Mapping[str, type]) -> Any:

@@ -280,6 +280,25 @@ def refused_value_is_returned_with_a_warning(_):
 
 
 @case
+def value_with_an_unusable_expiry_is_returned_and_frees_its_claim(world):
+    fixed = (-30, timedelta(seconds=-1), math.nan, -math.inf, math.inf, 0, "1m", True)
+    stale.set("a", "old", expire=0.05)
+    world.pause(0.1)
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        for number, expire in enumerate([*fixed, *(lambda _, time=time: time for time in fixed), lambda token: token.lifetime]):
+            for source in (cache, stale):
+                assert source.get_or_compute("a", lambda number=number: (number,), expire=expire) == (number,)
+            function = cache.cached(key="b", expire=expire)(lambda: "new")
+            assert function() == "new" and not function.delete()
+            if not callable(expire):
+                assert cache.get_or_compute_many(["a", "c"], lambda keys: keys, expire=expire) == ["a", "c"]
+    assert ["is not stored" in str(warning.message) and "-30" in str(warning.message) for warning in caught] == [True, True]
+    assert cache.get_many(["a", "c"]) == [None, None]
+    assert cache.get_or_compute("a", lambda: 1) == cache.get_or_compute("a", never, expire=-1) == 1
+
+
+@case
 def too_large_key_or_content_is_computed_each_time(_):
     for key, content in (("a" * 20_000, 1), ("a", bytes(1 << 20))):
         assert [cache.get_or_compute(key, compute, content=content) for compute in (lambda: 1, lambda: 2)] == [1, 2]

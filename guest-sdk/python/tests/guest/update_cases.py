@@ -3,7 +3,7 @@
 import math
 import time
 from collections import Counter
-from dataclasses import make_dataclass, replace
+from dataclasses import InitVar, dataclass, make_dataclass, replace
 from datetime import timedelta
 from decimal import Decimal
 
@@ -72,6 +72,33 @@ def update_keeps_what_it_does_not_change(_):
         source.set("a", entry)
         source.update("a", lambda old: replace(old, price=old.price + 1), type=older)
         assert source.get("a") == entry | {"price": "20.90"}
+
+
+@case
+def update_stores_defaults_and_drops_a_field_that_is_only_read(_):
+    @dataclass
+    class Account:
+        points: int
+        began: int = 1
+        bonus: InitVar[int] = 0
+
+        def __post_init__(self, bonus):
+            self.points += bonus
+
+    cache.set("a", [{"points": 100, "bonus": 10, "admin": True}])
+    for _ in range(2):
+        cache.update("a", lambda old: old, type=list[Account])
+    assert cache.get("a") == [{"points": 110, "began": 1, "admin": True}]
+
+
+@case
+def update_that_replaces_keeps_only_expiry_and_tags(_):
+    user = make_dataclass("User", [("name", str)])
+    cache.set("a", {"name": "Ann", "admin": True}, expire=60, tags=["t"])
+    assert cache.update("a", lambda _: KEEP, type=user, replace=True) is KEEP and cache.get("a")["admin"]
+    cache.update("a", lambda old: user(old.name + "e"), type=user, replace=True)
+    assert cache.get("a") == {"name": "Anne"} and cache.ttl("a") <= 60
+    assert cache.invalidate_tag("t") and not cache.exists("a")
 
 
 @case
