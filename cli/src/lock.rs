@@ -16,6 +16,7 @@ use crate::signals::{self, Signals};
 use crate::{output, time};
 
 pub(crate) mod child;
+mod descendants;
 mod enclosing_locks;
 mod job_control;
 mod run_command;
@@ -37,7 +38,7 @@ pub(crate) mod wait;
 ///
 /// If the lock is lost while the command runs, for example because the store was unavailable for longer than the lease, the
 /// command gets SIGTERM, after --grace SIGKILL, and the exit status is 79. Processes that the command started get the same
-/// signals, unless they have a process group of their own or the command runs in the foreground of a terminal. The next holder
+/// signals, unless they have a process group of their own. The next holder
 /// can start during the grace, unless you give --within-lease.
 ///
 /// If the command succeeds but the store does not confirm the release, the exit status is 69: the lock may stay held until its lease

@@ -13,11 +13,15 @@ use rustix::process::{
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
+use super::descendants::Descendants;
 use crate::failure::{Failure, status};
 use crate::{session, signals};
 
 /// The pause between checks whether a process group still has members.
 const GROUP_POLL: Duration = Duration::from_millis(20);
+
+/// How often the processes of a command without a group are searched and killed.
+const KILL_ROUNDS: usize = 10;
 
 /// A running command.
 pub(crate) struct Running {
@@ -25,6 +29,8 @@ pub(crate) struct Running {
     pid: Option<Pid>,
     /// Whether the command is in this program's process group, because that is in the foreground of a terminal.
     in_foreground: bool,
+    /// Stands in for the process group, if the command has none and can start further processes.
+    descendants: Option<Descendants>,
 }
 
 impl Running {
@@ -37,10 +43,11 @@ impl Running {
             command.split_first().ok_or_else(|| Failure::usage("there is no command to run: give one after --"))?;
         let mut command = Command::new(program);
         command.args(args).envs(variables.iter().copied());
-        Self::spawn(command, in_foreground)
+        let running = Self::spawn(command, in_foreground)?;
+        Ok(Self { descendants: running.pid.filter(|_| in_foreground).map(|pid| Descendants::of(pid, variables)), ..running })
     }
 
-    /// The same for a command that is prepared.
+    /// The same for a command that is prepared. In the foreground, signals reach only its own process.
     ///
     /// # Errors
     /// As [`Running::start`].
@@ -54,7 +61,7 @@ impl Running {
             Failure::new(status, format!("cannot run {}: {why}", command.as_std().get_program().display()))
         })?;
         let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        Ok(Self { child, pid, in_foreground })
+        Ok(Self { child, pid, in_foreground, descendants: None })
     }
 
     /// The command's standard output, if that is a pipe.
@@ -75,53 +82,68 @@ impl Running {
         self.pid.filter(|_| !self.in_foreground)
     }
 
+    /// Whether the command has moved to a process group of its own, as `timeout` does. The terminal's signals then miss it.
+    pub(crate) fn has_left_foreground(&self) -> bool {
+        self.in_foreground && self.pid.is_some_and(|pid| test_kill_process_group(pid).is_ok())
+    }
+
     /// The signal that has stopped the command, while it is stopped.
     pub(crate) fn stopped_by(&self) -> Option<Signal> {
         let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         Signal::from_named_raw(waitid(WaitId::Pid(self.pid?), options).ok()??.stopping_signal()?)
     }
 
-    /// Ends the command: SIGTERM, then SIGKILL if it has not ended within `grace`. If it has a process group of its own, all members of the
-    /// group are ended.
+    /// Ends the command and the processes that it has started: SIGTERM, then SIGKILL if they have not ended within `grace`.
     pub(crate) async fn end(&mut self, grace: Duration) {
         self.send(Signal::TERM);
         // A stopped process reacts to SIGCONT and SIGKILL only.
         self.send(Signal::CONT);
         if timeout(grace, self.all_ended()).await.is_err() {
-            self.send(Signal::KILL);
+            // One of them may start a process between the search and its signal.
+            for _ in 0..KILL_ROUNDS {
+                self.send(Signal::KILL);
+                if self.living_descendants().is_empty() {
+                    break;
+                }
+            }
             // Nothing can be done about a process that cannot even be killed.
             let _ = self.child.wait().await;
         }
     }
 
-    /// Waits until the command and all members of its group have ended.
+    /// Waits until the command and the processes that it has started have ended.
     async fn all_ended(&mut self) {
         let _ = self.child.wait().await;
-        let Some(group) = self.group() else { return };
         // The system notifies a parent of the end of its child, but nobody of the end of a group.
-        while has_members(group) {
+        while self.group().is_some_and(has_members) || !self.living_descendants().is_empty() {
             sleep(GROUP_POLL).await;
         }
     }
 
-    /// Sends a signal to the command, or to all members of its process group if it has one of its own.
+    fn living_descendants(&self) -> Vec<Pid> {
+        self.descendants.as_ref().map(Descendants::living).unwrap_or_default()
+    }
+
+    /// Sends a signal to the command, and to the processes that it has started.
     pub(crate) fn send(&self, signal: Signal) {
-        let Some(pid) = self.pid else { return };
-        let sent = if self.in_foreground {
-            // After the wait for the command, the system may reuse its process ID.
-            if self.child.id().is_none() {
-                return;
-            }
-            kill_process(pid, signal)
-        } else {
-            // The ID of a group is not reused while it has members.
-            kill_process_group(pid, signal)
+        let report = |sent| match sent {
+            // A process that has ended needs no signal.
+            Ok(()) | Err(Errno::SRCH) => {}
+            Err(why) => tracing::warn!("cannot send {signal:?} to the command: {why}"),
         };
-        // A process that has ended needs no signal.
-        if let Err(why) = sent
-            && why != Errno::SRCH
-        {
-            tracing::warn!("cannot send {signal:?} to the command: {why}");
+        if let Some(group) = self.group() {
+            // The ID of a group is not reused while it has members.
+            return report(kill_process_group(group, signal));
+        }
+        // Before the signal, which can make orphans of them.
+        let descendants = self.living_descendants();
+        // After the wait for the command, the system may reuse its process ID.
+        if let Some(pid) = self.pid.filter(|_| self.child.id().is_some()) {
+            report(kill_process(pid, signal));
+        }
+        for pid in descendants {
+            // As in a group, the processes of other users are left out.
+            let _ = kill_process(pid, signal);
         }
     }
 }
@@ -129,7 +151,7 @@ impl Running {
 /// Whether this program is in the foreground of a terminal.
 ///
 /// If so, its command stays in the same process group: it can use the terminal, and Ctrl-C and Ctrl-Z reach both. Otherwise the command gets
-/// a group of its own, so that signals also reach the processes that it starts.
+/// a group of its own, so that one signal reaches all the processes that it starts.
 pub(crate) fn in_foreground() -> bool {
     session::terminal().is_some_and(|terminal| session::is_in_foreground(&terminal))
 }

@@ -74,7 +74,7 @@ impl Job {
     /// Handles an event. True if the command has stopped, and this program has to follow it.
     pub(crate) fn must_stop(&mut self, event: Option<Signal>, command: &Running) -> bool {
         let has_group = command.group().is_some();
-        // In a shared group the terminal has signalled all, and this program could not reach the processes that the command started.
+        // In a shared group the terminal has signalled all.
         if let Some(signal) = event.filter(|_| has_group) {
             command.send(signal);
         }

@@ -113,7 +113,7 @@ async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Res
     let mut others = Others::listen()?;
     let in_foreground = child::in_foreground();
     // The relay starts its witness first too: Ctrl-Z in the middle of a start would stop the new process, and this program would wait for it.
-    let mut relay = SignalRelay::new(in_foreground);
+    let mut relay = SignalRelay::new(&options.command, in_foreground);
     let mut job = Job::listen()?;
     let mut command = Running::start(&options.command, &variables, in_foreground)?;
     let lost = |cause: &dyn Display| {
@@ -126,8 +126,8 @@ async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Res
             why = held.lost() => break Some(why),
             ended = command.ended() => return held.loss().map_or(ended.map(child::exit_status), |loss| Err(lost(&loss))),
             () = grace_begins(held, options), if options.within_lease => break None,
-            signal = signals.next() => relay.take(signal),
-            signal = others.next() => relay.take(signal),
+            signal = signals.next() => relay.take(signal, &command),
+            signal = others.next() => relay.take(signal, &command),
             signal = relay.next() => command.send(signal),
             event = job.event() => if job.must_stop(event, &command) {
                 if job.is_stuck(&command) {

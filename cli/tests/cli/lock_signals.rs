@@ -90,6 +90,35 @@ fn signal_that_is_sent_to_all_reaches_the_command_once() {
 }
 
 #[test]
+fn signal_to_each_process_of_the_program_reaches_the_command_once() {
+    let redis = redis();
+    let script = "trap 'echo told' TERM; echo ready; for n in $(seq 30); do sleep 0.1 & wait $!; done";
+    for options in [&["job"][..], &["job", "--", PROGRAM, "lock", "inner"]] {
+        let mut holder = start_holding(&redis.url(), &redis, options, script);
+        let printed = begun(&mut holder);
+        // As `killall` chooses them, but only within this job.
+        let (children, mut chosen) = (children(holder.id()), processes("args"));
+        chosen.retain(|(id, line)| children.contains(id) && (line.starts_with(PROGRAM) || line.starts_with("/proc/self/exe")));
+        assert!(
+            Command::new("kill").args(chosen.iter().map(|(id, _)| id)).arg(holder.id().to_string()).status().unwrap().success()
+        );
+        assert_eq!((std::io::read_to_string(printed).unwrap().as_str(), finish(holder).status), ("told\n", 0), "{options:?}");
+    }
+}
+
+#[test]
+fn signal_to_all_does_not_hide_another_signal_to_the_program() {
+    let redis = redis();
+    let script = "trap 'echo told; exit' TERM; trap : USR1; echo ready; for n in $(seq 150); do sleep 0.1 & wait $!; done";
+    let mut holder = start_holding(&redis.url(), &redis, &["job"], script);
+    let printed = begun(&mut holder);
+    let both = format!("kill -TERM {0}; kill -USR1 {0} {1}", holder.id(), children(holder.id()).join(" "));
+    assert!(Command::new("sh").args(["-c", &both]).status().unwrap().success());
+    assert_eq!(std::io::read_to_string(printed).unwrap(), "told\n");
+    finish(holder);
+}
+
+#[test]
 fn killed_program_leaves_only_its_command() {
     let redis = redis();
     let mut holder = start_holding(&redis.url(), &redis, &["job"], "echo ready; read line");

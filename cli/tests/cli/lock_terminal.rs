@@ -88,6 +88,38 @@ fn lease_that_ended_while_the_command_was_stopped_is_reported() {
     assert!(shown.contains("was lost while the command ran") && shown.contains("status 79"), "{shown}");
 }
 
+/// Runs a script that starts `work` and then does `end`. The pipe closes only when all of the work has ended.
+fn assert_work_ends(work: &str, end: &str) {
+    let script = format!("{work}; {end}; wait; sleep 30");
+    let shown = at_terminal(&[&format!("LOCK job --lease 3s --grace 1s -- bash -c '{script}' | (cat; echo spared); exit\n")]);
+    assert!(shown.contains("spared") && !shown.contains("survived"), "{shown}");
+}
+
+const LOSE_THE_LOCK: &str = "redis-cli -u $BELLWETHER_STORE del job";
+
+#[test]
+fn lost_lock_ends_the_children_of_a_script_and_spares_its_pipeline() {
+    assert_work_ends(r#"trap "" TERM; (sleep 20; echo survived) & trap - TERM"#, LOSE_THE_LOCK);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has /proc")]
+fn lost_lock_ends_the_orphans_of_a_script() {
+    assert_work_ends("( (sleep 20; echo survived) & )", LOSE_THE_LOCK);
+}
+
+#[test]
+fn signal_to_the_program_reaches_the_children_of_a_script() {
+    assert_work_ends("(sleep 20; echo survived) & true", "kill $PPID");
+}
+
+#[test]
+fn ctrl_c_reaches_a_command_that_has_left_the_foreground() {
+    let script = r#"import os, time; os.setpgid(0, 0); print("begun", flush=True); time.sleep(20)"#;
+    let shown = at_terminal(&[&format!("LOCK job -- python3 -c '{script}'\n"), "begun", "\x03", "$> ", "exit\n"]);
+    assert!(shown.contains("KeyboardInterrupt"), "{shown}");
+}
+
 #[test]
 fn background_command_can_be_brought_to_the_foreground() {
     let shown = at_terminal(&[
