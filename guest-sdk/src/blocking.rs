@@ -31,5 +31,6 @@ pub use generated::cache::{Cache, Found, RateLimiter, Vacancy};
 pub use generated::lock::{Guard, Lock, LockHolder, MultiGuard, MultiLock, RwLock, Semaphore};
 
 pub use crate::{
-    AsChange, CacheOptions, Change, ComputeError, Decision, Error, Herd, Kind, LockOptions, Rate, Result, StageChoice, Token, Ttl,
+    AsChange, CacheOptions, Change, ComputeError, Decision, Error, Herd, Kind, LockOptions, Rate, Replace, Result, StageChoice,
+    Token, Ttl,
 };

@@ -15,10 +15,22 @@ pub enum Change<T> {
     Keep,
 }
 
+/// Has an [update](crate::Cache::update) store its result whole, so that no unknown field of the old value stays. Expiry and tags still do.
+///
+/// It wraps the new value, a [`Change`] or a `Result`: `cache.update("seat", |_: Option<User>| Replace(new_user()))`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replace<R>(pub R);
+
 /// What the function of an [update](crate::Cache::update) can return: the new value, a [`Change`], or a `Result` whose error keeps the entry.
+/// [`Replace`] can wrap each of them.
 pub trait AsChange<T> {
     /// What is done with the entry.
     fn as_change(&self) -> Change<&T>;
+
+    /// Whether nothing of the old value is kept, as with [`Replace`].
+    fn replaces_whole_value(&self) -> bool {
+        false
+    }
 }
 
 impl<T> AsChange<T> for T {
@@ -41,5 +53,35 @@ impl<T> AsChange<T> for Change<T> {
 impl<T, E> AsChange<T> for Result<T, E> {
     fn as_change(&self) -> Change<&T> {
         self.as_ref().map_or(Change::Keep, Change::Set)
+    }
+}
+
+impl<T> AsChange<T> for Replace<T> {
+    fn as_change(&self) -> Change<&T> {
+        self.0.as_change()
+    }
+
+    fn replaces_whole_value(&self) -> bool {
+        true
+    }
+}
+
+impl<T> AsChange<T> for Replace<Change<T>> {
+    fn as_change(&self) -> Change<&T> {
+        self.0.as_change()
+    }
+
+    fn replaces_whole_value(&self) -> bool {
+        true
+    }
+}
+
+impl<T, E> AsChange<T> for Replace<Result<T, E>> {
+    fn as_change(&self) -> Change<&T> {
+        self.0.as_change()
+    }
+
+    fn replaces_whole_value(&self) -> bool {
+        true
     }
 }

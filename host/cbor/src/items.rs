@@ -29,6 +29,72 @@ impl<'a> Parts<'a> {
     }
 }
 
+/// An array, or a map with its keys and values in turn.
+pub(super) struct Container<'a> {
+    pub(super) tags: &'a [u8],
+    pub(super) is_map: bool,
+    pub(super) items: Vec<&'a [u8]>,
+}
+
+impl<'a> Container<'a> {
+    pub(super) fn of(item: &'a [u8]) -> Option<Self> {
+        let mut parts = Parts(untagged(item));
+        let tags = item.get(..item.len() - parts.0.len())?;
+        let is_map = match parts.next()?.0 {
+            Header::Map(_) => true,
+            Header::Array(_) => false,
+            _ => return None,
+        };
+        Some(Self { tags, is_map, items: std::iter::from_fn(|| next_item(&mut parts)).collect() })
+    }
+
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+        self.items.as_chunks().0.iter().map(|[key, value]| (*key, *value))
+    }
+}
+
+/// `None` at the end of the bytes, or of their container.
+fn next_item<'a>(parts: &mut Parts<'a>) -> Option<&'a [u8]> {
+    // How many items are still due: here, and around each open container of unknown length.
+    let (start, mut due, mut outer) = (parts.0, 1_usize, Vec::new());
+    while due > 0 || !outer.is_empty() {
+        due = due.saturating_sub(1);
+        match parts.next()?.0 {
+            Header::Tag(_) => due += 1,
+            Header::Array(Some(length)) => due = due.checked_add(length)?,
+            Header::Map(Some(length)) => due = due.checked_add(length.checked_mul(2)?)?,
+            Header::Array(None) | Header::Map(None) | Header::Bytes(None) | Header::Text(None) => {
+                outer.push(std::mem::take(&mut due));
+            }
+            Header::Break => due = outer.pop()?,
+            _ => {}
+        }
+    }
+    start.get(..start.len() - parts.0.len())
+}
+
+pub(super) fn untagged(mut item: &[u8]) -> &[u8] {
+    let mut parts = Parts(item);
+    while let Some((Header::Tag(_), _)) = parts.next() {
+        item = parts.0;
+    }
+    item
+}
+
+pub(super) fn join(tags: &[u8], head: Header, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut out = tags.to_vec();
+    put(&mut out, head);
+    for part in parts {
+        out.extend_from_slice(part.as_ref());
+    }
+    out
+}
+
+/// The head of an item, after its tags.
+pub(super) fn head_of(item: &[u8]) -> Option<Header> {
+    Some(Parts(untagged(item)).next()?.0)
+}
+
 pub(super) fn put(out: &mut Vec<u8>, head: Header) {
     // Writing to a `Vec` cannot fail.
     let _ = Encoder::from(out).push(head);

@@ -64,6 +64,7 @@ impl Fault {
 
     #[cold]
     fn new(why: impl Display) -> Self {
+        merge::count_fault();
         Self(why.to_string().into())
     }
 

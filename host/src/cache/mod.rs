@@ -129,7 +129,7 @@ pub use rate_limiter::RateLimiter;
 pub use read::lookup::Found;
 pub use settings::{CacheSettings, Pinned};
 pub(crate) use settings::{Defaults, FormerView, UPDATE_TIMEOUT};
-pub use update::{AsChange, Change};
+pub use update::{AsChange, Change, Replace};
 
 #[doc(hidden)]
 pub use crate::compat::renamed::cache::*;

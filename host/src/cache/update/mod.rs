@@ -35,10 +35,22 @@ pub enum Change<T> {
     Keep,
 }
 
+/// Has an [update](Cache::update) store its result whole, so that no unknown field of the old value stays. Expiry and tags still do.
+///
+/// It wraps the new value, a [`Change`] or a `Result`: `cache.update("seat", |_: Option<User>| Replace(new_user()))`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replace<R>(pub R);
+
 /// What the function of an [update](Cache::update) can return: the new value, a [`Change`], or a `Result` whose error keeps the entry.
+/// [`Replace`] can wrap each of them.
 pub trait AsChange<T> {
     /// What is done with the entry.
     fn as_change(&self) -> Change<&T>;
+
+    /// Whether nothing of the old value is kept, as with [`Replace`].
+    fn replaces_whole_value(&self) -> bool {
+        false
+    }
 }
 
 impl<T> AsChange<T> for T {
@@ -64,13 +76,45 @@ impl<T, E> AsChange<T> for Result<T, E> {
     }
 }
 
+impl<T> AsChange<T> for Replace<T> {
+    fn as_change(&self) -> Change<&T> {
+        self.0.as_change()
+    }
+
+    fn replaces_whole_value(&self) -> bool {
+        true
+    }
+}
+
+impl<T> AsChange<T> for Replace<Change<T>> {
+    fn as_change(&self) -> Change<&T> {
+        self.0.as_change()
+    }
+
+    fn replaces_whole_value(&self) -> bool {
+        true
+    }
+}
+
+impl<T, E> AsChange<T> for Replace<Result<T, E>> {
+    fn as_change(&self) -> Change<&T> {
+        self.0.as_change()
+    }
+
+    fn replaces_whole_value(&self) -> bool {
+        true
+    }
+}
+
 impl Cache {
     /// Reads a value, computes its change, and writes that if the entry is still the same. Otherwise it begins again, for up to the
     /// [`update_timeout`](super::CacheSettings::update_timeout). So `function` can run several times. The call returns its last result.
     ///
     /// The entry keeps its expiry. It also keeps its tags, unless this handle [has tags](Cache::with_tags). The value is read from the
-    /// store itself, and a stale value counts as a value. Fields that the function does not change keep their stored form, and so do
-    /// fields that `T` does not know.
+    /// store itself, and a stale value counts as a value.
+    ///
+    /// To a reader of `T`, an update is a `get` and a `set`. Beyond that, it keeps the fields that `T` ignores, and the stored form of
+    /// what the function does not change. [`Replace`] keeps neither.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -184,7 +228,8 @@ impl Cache {
         let format = self.inner.pipeline.value_format();
         let (value, original) = stored.map(|stored| format.read_original(stored)).transpose()?.unzip();
         let result = function(value);
-        let set = |value| format.write_update(value, original.flatten()).map(|bytes| CborChange::Set(bytes.into()));
+        let original = original.flatten().filter(|_| !result.replaces_whole_value());
+        let set = |value| format.write_update(value, original).map(|bytes| CborChange::Set(bytes.into()));
         let (change, expire) = match result.as_change() {
             Change::Set(value) => (set(value)?, None),
             Change::SetFor(value, expire) => (set(value)?, Some(expire)),
