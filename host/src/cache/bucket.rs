@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::PoisonError;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -41,9 +40,6 @@ struct FirstKeys {
 /// The most bytes of the keys of one page, unless a single key has more.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// The most buckets of a tenant that the log names. Guests choose the names.
-const MAX_WARNINGS: usize = 100;
-
 impl Caches {
     /// Opens a cache of which keys and values are stored as they are. Of its other settings, those for its name apply.
     pub(crate) fn bucket(&self, name: &str) -> Result<Cache, Error> {
@@ -62,18 +58,13 @@ impl Caches {
             .open()?;
         // An error would lock guests out of the plain values that the bucket has.
         if let Some(compressor) = self.meant_compressor(name)
-            && self.is_first_warning(name)
+            && self.warnings.buckets.is_first(name)
         {
             tracing::warn!(
                 "the bucket {name:?} stores its values as they are, without the compressor {compressor}: let the guest open it as a cache, or accept that with `compressor = \"none\"` in [caches.{name:?}]"
             );
         }
         Ok(bucket)
-    }
-
-    fn is_first_warning(&self, bucket: &str) -> bool {
-        let mut named = self.warnings.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        named.len() < MAX_WARNINGS && named.insert(bucket.to_owned())
     }
 }
 

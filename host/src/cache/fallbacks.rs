@@ -1,5 +1,6 @@
 //! Counts the faults that a cache hides from its callers, and logs them from time to time.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -21,6 +22,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How much later than the reply to a poll a notification can arrive, as it has a connection of its own.
 const NOTIFICATION_DELAY: Duration = Duration::from_secs(2);
 
+/// The most names for which one kind of warning is logged. Guests choose the names.
+const MAX_NAMES: usize = 100;
+
 /// Limits the warnings of all caches of a store, or of one tenant, so that its faults do not hide those of others.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
@@ -30,7 +34,9 @@ pub(super) struct Warnings {
     pub(super) long_waits: MentionedNames,
     /// The buckets of which the log has said that they leave out a compressor.
     #[cfg(any(test, feature = "component"))]
-    pub(super) buckets: Mutex<std::collections::BTreeSet<String>>,
+    pub(super) buckets: OncePerName,
+    /// The caches of which the log has said that their pinned expiry weakens a rate.
+    pub(super) weakened_rates: OncePerName,
     /// For outages, which all tenants have at once.
     of_store: Option<Arc<Self>>,
 }
@@ -38,6 +44,10 @@ pub(super) struct Warnings {
 /// When the last warning was logged, and how many events there have been since.
 #[derive(Debug, Default)]
 pub(super) struct RateLimit(Mutex<(Option<Instant>, u64)>);
+
+/// The names for which a warning was logged.
+#[derive(Debug, Default)]
+pub(super) struct OncePerName(Mutex<BTreeSet<String>>);
 
 impl Warnings {
     pub(super) fn for_tenant(self: &Arc<Self>) -> Arc<Self> {
@@ -59,6 +69,13 @@ impl RateLimit {
         }
         *logged_at = Some(Instant::now());
         Some(std::mem::take(events))
+    }
+}
+
+impl OncePerName {
+    pub(super) fn is_first(&self, name: &str) -> bool {
+        let mut named = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        named.len() < MAX_NAMES && named.insert(name.to_owned())
     }
 }
 

@@ -41,10 +41,10 @@ impl Caches {
     /// the store.
     ///
     /// Each rate has its own keys, and all versions of the cache share them. They are no entries, but [`Cache::clear`] resets them.
+    /// A pinned expiry also ends the keys of a caller's own rate. That weakens a rate which refills more slowly, and the log says so.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid name, and for a rate that is invalid or missing. [`Error::Denied`] if the platform pins another rate,
-    /// or an expiry that is shorter than a complete refill.
+    /// [`Error::Invalid`] for an invalid name, and for a rate that is invalid or missing. [`Error::Denied`] if the platform pins another rate.
     pub fn rate_limiter(&self, name: &str, rate: impl Into<Option<Rate>>) -> Result<RateLimiter, Error> {
         self.cache(name).open()?.rate_limiter(rate.into())
     }
@@ -64,13 +64,20 @@ impl Cache {
         }
         let rate = own.or(default).ok_or(Invalid::Rate { why: "is missing: give one, or set `rate` for this cache" })?;
         let (is_own, rate) = (Some(rate) != default, rate.check()?);
-        // A key that expired earlier would be full too soon, and nobody would notice.
-        if let Some(pinned) = self.inner.expiry.pinned().filter(|pinned| is_own && pinned.duration() < rate.refill_time()) {
-            let (pinned, wish) =
-                (format!("{:?}", pinned.duration()), format!("the {:?} in which this rate refills a key", rate.refill_time()));
-            return Err(Denied::Pinned { part: Pinned::Expire.name(), pinned, wish }.into());
+        let max_kept = self.inner.expiry.pinned().filter(|pinned| is_own && pinned.duration() < rate.refill_time());
+        if let Some(pinned) = max_kept
+            && self.inner.warnings.weakened_rates.is_first(self.name())
+        {
+            tracing::warn!(
+                tenant = self.tenant(),
+                cache = self.name(),
+                expire = ?pinned.duration(),
+                refill = ?rate.refill_time(),
+                "the pinned `expire` weakens a rate limit, because its keys expire before they are refilled: \
+                 give this cache the `rate`, or a longer `expire`"
+            );
         }
-        Ok(RateLimiter { cache: self.clone(), rate })
+        Ok(RateLimiter { cache: self.clone(), rate: CheckedRate { max_kept, ..rate } })
     }
 }
 

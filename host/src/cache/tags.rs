@@ -106,13 +106,25 @@ impl Cache {
             self.wait_for_fills().await;
             // Near caches have no entries with tags. Any value that is being computed may get the tag.
             let _invalidation = self.inner.ongoing.in_process.invalidate_all(key_prefix);
-            let key = tag_key(key_prefix, tag);
-            self.count_bytes(std::iter::once(key.len()))?;
-            self.inner.store.invalidate(&key).await
+            self.end_generation(&tag_key(key_prefix, tag)).await
         };
         let invalidated = self.timed(Operation::InvalidateTag, invalidate).await?;
         self.inner.metrics.invalidated(invalidated);
         Ok(invalidated)
+    }
+
+    /// A spent `write_bytes` refuses only a tag without a key. Any other takes no further room, and its entries must not be served.
+    async fn end_generation(&self, key: &str) -> Result<bool, Error> {
+        let (store, mut is_within_quota) = (&self.inner.store, false);
+        let invalidate = async {
+            is_within_quota = true;
+            store.invalidate(key).await
+        };
+        let answer = self.maybe_writing(key.len(), invalidate, |_| true).await;
+        if is_within_quota || store.get(key).await.map_err(Error::not_written)?.is_none() {
+            return answer;
+        }
+        store.prepaid().invalidate(key).await
     }
 
     pub(super) fn require_envelope(&self, what: &'static str) -> Result<(), Invalid> {
@@ -209,7 +221,7 @@ impl Cache {
         })
     }
 
-    fn tag_requests(&self, names: &[String], kept: Option<Millis>) -> Result<Vec<TagRequest>, Error> {
+    pub(super) fn tag_requests(&self, names: &[String], kept: Option<Millis>) -> Result<Vec<TagRequest>, Error> {
         let (key_prefix, fresh) = (&self.inner.pipeline.key_prefix, Generation::random()?);
         Ok(names.iter().map(|name| TagRequest { key: tag_key(key_prefix, name), fresh, kept }).collect())
     }

@@ -7,7 +7,7 @@ use crate::rate::CheckedRate;
 const RATE: &str = "{}rate:";
 
 /// `entries` is the start of the keys of the cache's entries. A state has a meaning only for its own rate, so the key names the rate.
-pub(crate) fn rate_key(entries: &str, CheckedRate { count, period, capacity }: CheckedRate, key: &str) -> String {
+pub(crate) fn rate_key(entries: &str, CheckedRate { count, period, capacity, .. }: CheckedRate, key: &str) -> String {
     format!("{entries}{RATE}{count}/{}/{capacity}:{}", period.millis(), escape_last(key))
 }
 

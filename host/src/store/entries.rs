@@ -179,7 +179,8 @@ pub trait EntryStore: Send + Sync {
     }
 
     /// Adds a cost to the backlog of a rate limiter's key, unless the backlog is above the tolerance. Returns the backlog from before, in
-    /// ticks, which is at most the tolerance plus the cost. The key expires with its backlog. Not repeated on a lost connection.
+    /// ticks, which is at most the tolerance plus the cost. The key expires with its backlog, or after
+    /// [`TakeRequest::max_kept`]. Not repeated on a lost connection.
     ///
     /// The default is an error.
     fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {

@@ -111,7 +111,8 @@ impl MeteredStore {
         fn replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool, entry_size(entry), nothing;
         fn swap(request: SwapRequest<'a>) -> bool, request.written_bytes(), nothing;
         fn touch_entry(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, 0, nothing;
-        // `Cache::maybe_writing` counts the bytes of these two.
+        // `Cache::maybe_writing` counts the bytes of these three.
+        fn invalidate(tag: &'a str) -> bool, 0, nothing;
         fn take(key: &'a str, request: &'a TakeRequest) -> u128, 0, nothing;
         fn add_to_counter(key: &'a str, request: &'a AddRequest) -> Option<i64>, 0, nothing;
         fn claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome, 0, |outcome| unseen_size(outcome, request);
@@ -121,7 +122,6 @@ impl MeteredStore {
         fn ttl(key: &'a str) -> Ttl, 0, nothing;
         fn discard(key: &'a str, seen: &'a Bytes) -> (), 0, nothing;
         fn tag(tags: &'a [TagRequest]) -> Vec<TagVersion>, tags.iter().map(|tag| tag.key.len()).sum(), nothing;
-        fn invalidate(tag: &'a str) -> bool, tag.len(), nothing;
         fn delete(keys: &'a [String]) -> u64, 0, nothing;
         fn delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64, 0, nothing;
         fn browse(which: Browse<'a>, report: ScanCallback<'a>) -> (), 0, nothing;

@@ -207,6 +207,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn spent_write_quota_stops_only_the_invalidation_of_a_new_tag() {
+        let rich = caches(10_000);
+        let [poor, rich] = [rich.clone().with_write_quota(Some(0)), rich].map(|caches| caches.cache("pages").open().unwrap());
+        rich.with_tags(["news"]).unwrap().set("home", &1, None).await.unwrap();
+        assert_eq!((poor.invalidate_tag("news").await, rich.get::<u8>("home").await), (Ok(true), Ok(None)));
+        assert_eq!(poor.invalidate_tag("news").await, Ok(false));
+        assert!(is_refused(poor.invalidate_tag("other").await));
+        assert_eq!(rich.inner.store.get("cache:pages:{}tag:other").await, Ok(None));
+    }
+
+    #[tokio::test]
     async fn write_quota_counts_the_names_of_tags() {
         let cache = caches(10_000).cache("pages").open().unwrap();
         for n in 0.. {

@@ -115,14 +115,22 @@ async fn update_keeps_what_it_has_not_changed() {
     }
     type Row = (Value, fn(&mut Older), Value);
     let rows: [Row; 8] = [
-        (json!({"list": [{"new": 1}, {"new": 2}]}), |old| drop(old.list.remove(0)), json!({"list": [{"n": 0}]})),
+        (json!({"list": [{"new": 1}, {"new": 2}]}), |old| drop(old.list.remove(0)), json!({"n": 0, "list": [{"n": 0}]})),
         (json!({"n": 1, "new": 2}), |old| old.n = 5, json!({"n": 5, "new": 2})),
-        (json!({"inner": {"new": 2}}), |old| old.inner.as_mut().unwrap().n = 5, json!({"inner": {"n": 5, "new": 2}})),
-        (json!({"inner": {}, "new": 2}), |old| old.inner = None, json!({"new": 2})),
-        (json!({"list": [{"n": 1}, {"n": 2, "new": 2}]}), |old| drop(old.list.remove(0)), json!({"list": [{"n": 2, "new": 2}]})),
-        (json!({"list": [{"n": 1, "new": 2}]}), |old| old.list[0].n = 5, json!({"list": [{"n": 5}]})),
-        (json!({"set": [[2, 1], [1, 2]], "new": 2}), |old| _ = old.set.remove(&(1, 2)), json!({"set": [[2, 1]], "new": 2})),
-        (json!({"former": 1, "new": 2}), |old| old.n = 5, json!({"n": 5})),
+        (json!({"inner": {"new": 2}}), |old| old.inner.as_mut().unwrap().n = 5, json!({"n": 0, "inner": {"n": 5, "new": 2}})),
+        (json!({"inner": {}, "new": 2}), |old| old.inner = None, json!({"n": 0, "new": 2})),
+        (
+            json!({"list": [{"n": 1}, {"n": 2, "new": 2}]}),
+            |old| drop(old.list.remove(0)),
+            json!({"n": 0, "list": [{"n": 2, "new": 2}]}),
+        ),
+        (json!({"list": [{"n": 1, "new": 2}]}), |old| old.list[0].n = 5, json!({"n": 0, "list": [{"n": 5}]})),
+        (
+            json!({"set": [[2, 1], [1, 2]], "new": 2}),
+            |old| _ = old.set.remove(&(1, 2)),
+            json!({"n": 0, "set": [[2, 1]], "new": 2}),
+        ),
+        (json!({"former": 1, "new": 2}), |old| old.n = 5, json!({"n": 5, "new": 2})),
     ];
     for ((stored, change, expected), serializer) in rows.iter().flat_map(|row| [(row, "cbor"), (row, "json")]) {
         let cache = caches().cache("orders").serializer(serializer).open().unwrap();
@@ -135,6 +143,21 @@ async fn update_keeps_what_it_has_not_changed() {
         cache.update("k", function).await.unwrap();
         assert_eq!(cache.get::<Value>("k").await.unwrap().as_ref(), Some(expected));
     }
+}
+
+#[tokio::test]
+async fn update_beside_raw_json_keeps_only_the_ignored_fields() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Event {
+        body: Box<serde_json::value::RawValue>,
+        #[serde(default, skip_serializing, rename = "former")]
+        _former: Option<u8>,
+    }
+    let settings = CacheSettings::default().envelope(EnvelopeChoice::None).serializer("json").compressor("none");
+    let cache = caches().cache("events").settings(settings).open().unwrap();
+    cache.set("k", &serde_json::json!({"body": [1], "former": 1, "new": 2}), None).await.unwrap();
+    cache.update("k", |event: Option<Event>| event.unwrap()).await.unwrap();
+    assert_eq!(cache.get("k").await, Ok(Some(serde_json::json!({"body": [1], "new": 2}))));
 }
 
 #[tokio::test(start_paused = true)]
@@ -244,4 +267,30 @@ async fn rate_limiter_checks_its_rate() {
     for rate in wrong.map(Some).into_iter().chain([None]) {
         assert!(matches!(caches.rate_limiter("api", rate), Err(Error::Invalid(_))), "{rate:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rate_limiter_warns_once_that_a_pinned_expiry_weakens_it() {
+    let log = crate::telemetry::test_log::TestLog::install();
+    let settings = CacheSettings::default().rate(Rate::per_minute(2)).expire(5 * SECOND).pin([Pinned::Expire]);
+    let caches = caches().with_settings("logins", settings).unwrap();
+    let take = async |rate, cost| caches.rate_limiter("logins", rate).unwrap().take("k", cost).await.unwrap().allowed;
+    assert!(take(None, 2).await && take(Some(Rate::per_second(1)), 1).await && log.take("weakens").is_empty());
+    for _ in 0..3 {
+        assert!(take(Some(Rate::per_minute(1)), 1).await && !take(Some(Rate::per_minute(1)), 1).await);
+        advance(6 * SECOND).await;
+    }
+    assert!(!take(None, 1).await, "the platform's own rate is not weakened");
+    assert_eq!(log.take("weakens").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tag_of_a_late_update_outlasts_an_entry_that_was_touched_just_before_its_end() {
+    // The update reads the entry and its expiry, and begins its tag. Then its swap is late.
+    let store = Arc::new(UnreliableStore::new(|number, _| if number == 4 { Fate::Late(5 * SECOND) } else { Fate::Done }));
+    let (cache, tagged) = (open(&store), open(&store).with_tags(["t"]).unwrap());
+    cache.set("k", &1, Some(SECOND)).await.unwrap();
+    assert_eq!(tokio::join!(tagged.update("k", add_one), cache.touch("k", Some(999 * SECOND))), (Ok(2), Ok(true)));
+    advance(990 * SECOND).await;
+    assert_eq!(cache.get("k").await, Ok(Some(2)));
 }

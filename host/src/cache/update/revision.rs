@@ -14,7 +14,7 @@ use crate::cache::budget::read_memory::Reservation;
 use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
 use crate::cache::pipeline::Timestamps;
-use crate::cache::tags::TagPreconditions;
+use crate::cache::tags::{TAG_LEASE, TagPreconditions};
 use crate::cache::{Cache, Key};
 use crate::clock::{MAX_TIME, Millis, after};
 use crate::envelope::{EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
@@ -64,6 +64,12 @@ struct Seen {
     count: Option<i64>,
     /// When the read began.
     at: Instant,
+}
+
+struct NextEntry {
+    bytes: Bytes,
+    /// For how long the store keeps the tags, if the entry gets other tags and keeps its expiry.
+    tags_kept: Option<Millis>,
 }
 
 /// These functions are boxed, so that they are not compiled again for each type of value.
@@ -145,22 +151,34 @@ impl Revision {
             }
         };
         let lifetime = (restarts || !seen.has_value).then_some(lifetime);
-        let Some(bytes) = self.next_entry(value, lifetime, tags).await.map_err(Error::not_written)? else { return Ok(None) };
+        let Some(NextEntry { bytes, tags_kept }) = self.next_entry(value, lifetime, tags).await.map_err(Error::not_written)?
+        else {
+            return Ok(None);
+        };
         let new = match lifetime {
             Some(EntryLifetime { due, kept }) => Replacement::NewExpiry { bytes: &bytes, due, kept },
             None => Replacement::SameExpiry(&bytes),
         };
         let prepaid = (self.is_prepaid && self.conflicts == 0).then(|| cache.inner.store.prepaid());
-        Ok(cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new).await?.then_some(done))
+        if !cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new).await? {
+            return Ok(None);
+        }
+        // The update has happened, so this is not its error.
+        if let Some(kept) = tags_kept
+            && let Err(error) = Box::pin(self.prolong_new_tags(tags, kept)).await
+        {
+            tracing::debug!(key, %error, "the new tags of an entry could not be checked: a touched entry may end early");
+        }
+        Ok(Some(done))
     }
 
-    /// The bytes to store. Without a `value` or a `lifetime`, those of the entry stay. `None` if a tag was invalidated since the read.
+    /// Without a `value` or a `lifetime`, those of the entry stay. `None` if the entry has ended since the read.
     async fn next_entry(
         &self,
         value: Option<Bytes>,
         lifetime: Option<EntryLifetime>,
         names: &[String],
-    ) -> Result<Option<Bytes>, Error> {
+    ) -> Result<Option<NextEntry>, Error> {
         let (pipeline, stored) = (&self.cache.inner.pipeline, self.seen.stored.as_deref().unwrap_or_default());
         let value = match value {
             Some(value) => Some(pipeline.encode(value).await?),
@@ -169,37 +187,46 @@ impl Revision {
         let known = if self.seen.has_value && self.cache.has_envelope() { tags(stored) } else { Vec::new() };
         let has_same_tags = names.is_empty() || names.iter().eq(known.iter().map(|tag| &tag.name));
         // The generations that were read stay, so that an invalidation since then also ends the new value.
-        let tags = if has_same_tags && (known.is_empty() || lifetime.is_none()) {
-            known
+        let (tags, tags_kept) = if has_same_tags && (known.is_empty() || lifetime.is_none()) {
+            (known, None)
         } else {
-            let Some(tags) = Box::pin(self.lasting_tags(names, known, lifetime)).await? else { return Ok(None) };
-            tags.to_vec()
+            let kept = match lifetime {
+                Some(lifetime) => lifetime.kept,
+                None => match self.cache.inner.store.ttl(&self.key).await? {
+                    Ttl::Absent => return Ok(None),
+                    Ttl::Persistent => None,
+                    // A touch can save an entry that is about to expire, so its tags have to outlast the swap.
+                    Ttl::Remaining(left) => Some(Millis::new("expire", left.clamp(TAG_LEASE.duration(), MAX_TIME))?),
+                },
+            };
+            let Some(tags) = Box::pin(self.lasting_tags(names, known, kept)).await? else { return Ok(None) };
+            (tags.to_vec(), kept.filter(|_| lifetime.is_none()))
         };
         let timestamps = timestamps(stored, lifetime, self.cache.inner.store.now());
-        match value {
-            Some(value) => pipeline.wrap(&self.key, value, timestamps, &tags).map(Some),
-            None => pipeline.wrap_again(&self.key, self.seen.stored.clone().unwrap_or_default(), timestamps, &tags).map(Some),
-        }
+        let bytes = match value {
+            Some(value) => pipeline.wrap(&self.key, value, timestamps, &tags)?,
+            None => pipeline.wrap_again(&self.key, self.seen.stored.clone().unwrap_or_default(), timestamps, &tags)?,
+        };
+        Ok(Some(NextEntry { bytes, tags_kept }))
     }
 
-    /// Has the store keep the tags for as long as the entry.
-    async fn lasting_tags(
-        &self,
-        names: &[String],
-        known: Vec<Tag>,
-        lifetime: Option<EntryLifetime>,
-    ) -> Result<Option<Arc<[Tag]>>, Error> {
-        let store = &self.cache.inner.store;
-        let kept = match lifetime {
-            Some(lifetime) => lifetime.kept,
-            None => match store.ttl(&self.key).await? {
-                Ttl::Absent => return Ok(None),
-                Ttl::Persistent => None,
-                Ttl::Remaining(left) => Some(Millis::new("expire", left.clamp(Duration::from_millis(1), MAX_TIME))?),
-            },
-        };
+    /// Has the store keep the tags for this long. `None` if one was invalidated since the read.
+    async fn lasting_tags(&self, names: &[String], known: Vec<Tag>, kept: Option<Millis>) -> Result<Option<Arc<[Tag]>>, Error> {
         let names = if names.is_empty() { known.iter().map(|tag| tag.name.clone()).collect() } else { names.to_vec() };
-        self.cache.tags_if_unchanged(store, &names, kept, &TagPreconditions { began: Some(self.seen.at), known }).await
+        let preconditions = TagPreconditions { began: Some(self.seen.at), known };
+        self.cache.tags_if_unchanged(&self.cache.inner.store, &names, kept, &preconditions).await
+    }
+
+    /// A touch before the swap has prolonged only the former tags. A later one sees the new tags itself. The swap cannot do this,
+    /// because tags are in other slots. Like any renewal, it is free of quotas.
+    async fn prolong_new_tags(&self, names: &[String], tags_kept: Millis) -> Result<(), Error> {
+        let store = &self.cache.inner.store.free;
+        let kept = match store.ttl(&self.key).await? {
+            Ttl::Persistent => None,
+            Ttl::Remaining(left) if left > tags_kept.duration() => Some(Millis::new("expire", left.min(MAX_TIME))?),
+            Ttl::Remaining(_) | Ttl::Absent => return Ok(()),
+        };
+        store.tag(&self.cache.tag_requests(names, kept)?).await.map(drop)
     }
 
     /// Follows a conflict.

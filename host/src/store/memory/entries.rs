@@ -116,7 +116,8 @@ impl Entries {
         let backlog = ends.saturating_sub(time);
         if request.cost > 0 && backlog <= request.tolerance {
             let sum = backlog + request.cost;
-            let expires = after(now, Duration::from_micros(u64::try_from(sum.div_ceil(ticks)).ok()?));
+            let kept = Duration::from_micros(u64::try_from(sum.div_ceil(ticks)).ok()?);
+            let expires = after(now, request.max_kept.map_or(kept, |max| kept.min(max.duration())));
             self.kept.insert(key, Bytes::copy_from_slice(&(time + sum).to_le_bytes()), Some(expires), now);
         }
         Some(backlog)

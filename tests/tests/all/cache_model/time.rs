@@ -128,10 +128,9 @@ impl Model {
                     self.pause = (old.is_some() || !is_voided).then_some(now + EXPIRE);
                 }
             }
-            Step::Take(seconds) => match caches.rate_limiter("pages", Rate::new(1, Duration::from_secs(seconds))) {
-                Ok(limiter) => _ = limiter.take("k", 1).await.unwrap(),
-                Err(refusal) => assert!(Duration::from_secs(seconds) > EXPIRE, "{refusal}"),
-            },
+            Step::Take(seconds) => {
+                _ = caches.rate_limiter("pages", Rate::new(1, Duration::from_secs(seconds))).unwrap().take("k", 1).await.unwrap();
+            }
         }
     }
 }

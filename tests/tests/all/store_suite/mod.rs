@@ -126,10 +126,12 @@ every_store! {
     bad_input::unsupported_lock_options_are_explained
     updates::concurrent_increments_all_count
     updates::update_keeps_expiry_and_tags_unless_it_changes_them
+    updates::tag_of_an_update_lasts_as_long_as_a_touch_between_its_requests
     updates::late_update_fails_although_the_value_is_the_same_again
     updates::update_ends_a_computation_and_wakes_its_waiters
     updates::updates_keep_no_stale_value_alive
     updates::update_of_a_wrong_entry_changes_nothing
+    updates::rate_limiter_keeps_a_slow_key_only_for_the_pinned_expiry
     updates::rate_limiter_admits_exactly_its_capacity
     updates::rate_limiter_allows_after_its_wait_and_leaves_no_key
     entries::entries_are_kept

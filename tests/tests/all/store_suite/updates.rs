@@ -1,7 +1,7 @@
 //! Updates and rate limiters. Each `Caches` stands for a process.
 
 use bellwether::cache::contract::{self, CborChange, Committed, WriteOptions};
-use bellwether::cache::{CacheSettings, Change, EnvelopeChoice, Found, Herd, Rate};
+use bellwether::cache::{CacheSettings, Change, EnvelopeChoice, Found, Herd, Pinned, Rate};
 use bellwether::{Cache, Caches};
 
 use super::*;
@@ -60,6 +60,28 @@ pub(super) async fn update_keeps_expiry_and_tags_unless_it_changes_them(store: S
     cache.invalidate_tag("b").await.unwrap();
     contract::commit(&revision, CborChange::Increment(1), WriteOptions { expire: None, tags: &["b".to_owned()] }).await.unwrap();
     assert_eq!(cache.get::<i8>("k").await, Ok(None));
+}
+
+pub(super) async fn tag_of_an_update_lasts_as_long_as_a_touch_between_its_requests(store: Shared, name: &str) {
+    let [updater, toucher] = [(); 2].map(|()| open(&store, name, CacheSettings::default()));
+    for (polls, expire) in (0..6).flat_map(|polls| [(polls, Some(9 * HOUR)), (polls, None)]) {
+        toucher.set("k", &1, Some(HOUR)).await.unwrap();
+        let tag = format!("{polls}-{}", expire.is_some());
+        let tagged = updater.with_tags([&tag]).unwrap();
+        let mut update = Box::pin(futures_util::future::maybe_done(tagged.update("k", |_: Option<u8>| 2)));
+        // Each poll sends at most one request.
+        for _ in 0..polls {
+            futures_util::future::poll_immediate(&mut update).await;
+            sleep(Duration::from_millis(5)).await;
+        }
+        assert_eq!(toucher.touch("k", expire).await, Ok(true));
+        update.as_mut().await;
+        assert_eq!(update.as_mut().take_output(), Some(Ok(2)));
+        match (store.ttl(&format!("cache:{name}:{{}}tag:{tag}")).await.unwrap(), toucher.ttl("k").await.unwrap()) {
+            (Ttl::Remaining(of_tag), Ttl::Remaining(of_entry)) => assert!(of_tag >= of_entry, "{tag}: {of_tag:?}"),
+            other => assert_eq!(other, (Ttl::Persistent, Ttl::Persistent), "{tag}"),
+        }
+    }
 }
 
 pub(super) async fn late_update_fails_although_the_value_is_the_same_again(store: Shared, name: &str) {
@@ -174,4 +196,15 @@ pub(super) async fn rate_limiter_allows_after_its_wait_and_leaves_no_key(store: 
 
     let longest = caches.rate_limiter(name, Rate::new(u32::MAX, bellwether::clock::MAX_TIME)).unwrap();
     assert!(longest.take("k", u32::MAX).await.unwrap().allowed && !longest.take("k", 1_000).await.unwrap().allowed);
+}
+
+pub(super) async fn rate_limiter_keeps_a_slow_key_only_for_the_pinned_expiry(store: Shared, name: &str) {
+    let caches =
+        Caches::new(store.clone()).with_settings(name, CacheSettings::default().expire(HOUR).pin([Pinned::Expire])).unwrap();
+    let limiter = caches.rate_limiter(name, Rate::new(1, 24 * HOUR)).unwrap();
+    assert!(limiter.take("k", 1).await.unwrap().allowed);
+    let refusal = limiter.take("k", 1).await.unwrap();
+    assert_eq!((refusal.allowed, refusal.retry_after, refusal.full_after), (false, HOUR, HOUR));
+    let left = store.ttl(&format!("cache:{name}:{{}}rate:1/86400000/1:k")).await;
+    assert!(matches!(left, Ok(Ttl::Remaining(left)) if HOUR / 2 < left && left <= HOUR), "{left:?}");
 }

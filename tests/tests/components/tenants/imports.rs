@@ -57,7 +57,8 @@ const IMPORTS: [(&str, &[Need]); 28] = [
     ("cache.delete-pattern", &[Granted, Calls, Requests]),
     ("cache.clear", &[Granted, Calls, Requests]),
     // It writes the key of the tag.
-    ("cache.invalidate-tag", &[Granted, Calls, Requests, WriteBytes]),
+    // The tag exists. A new one would need `write_bytes`.
+    ("cache.invalidate-tag", &[Granted, Calls, Requests]),
     ("cache.revise", &[Granted, Calls, Requests, Resources]),
     ("cache.take", &[Granted, Calls, Requests, WriteBytes]),
     ("cache.apply", &[Granted, Calls, Requests, WriteBytes]),

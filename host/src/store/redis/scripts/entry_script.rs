@@ -157,7 +157,7 @@ impl<'a> EntryScript<'a> {
                     command.arg(tag_section(tags).unwrap_or_default());
                 }
             }
-            Self::Take(_, take) => take_argument(&mut command, take),
+            Self::Take(_, take) => take_arguments(&mut command, take),
             Self::Tag(TagRequest { fresh, kept, .. }) => {
                 command.arg(&fresh.to_bytes());
                 time_or_none(&mut command, *kept);
@@ -211,7 +211,7 @@ pub(crate) fn touch_outcome(reply: &Value) -> Result<TouchOutcome, RequestError>
     })
 }
 
-fn take_argument(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance }: &TakeRequest) {
+fn take_arguments(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance, max_kept }: &TakeRequest) {
     let mut packed = [0; 28];
     let mut rest = &mut packed[..];
     rest.put_u32_le(ticks);
@@ -219,7 +219,7 @@ fn take_argument(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance }: &Ta
         rest.put_u64_le(u64::try_from(time / u128::from(ticks)).unwrap_or(u64::MAX));
         rest.put_u32_le(u32::try_from(time % u128::from(ticks)).unwrap_or(0));
     }
-    command.arg(&packed[..]);
+    command.arg(&packed[..]).arg(max_kept.map(Millis::millis));
 }
 
 /// Parses the reply of `rate_take.lua`. `None` if the key holds other data.
