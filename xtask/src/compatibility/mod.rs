@@ -18,7 +18,7 @@ mod types;
 mod typescript;
 
 /// The commits of the releases, the newest first.
-const RELEASES: [&str; 5] = ["9bb1756e", "4282f13", "6000e5e", "85c1061", "d172a53"];
+const RELEASES: [&str; 6] = ["5f191d24", "9bb1756e", "4282f13", "6000e5e", "85c1061", "d172a53"];
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps) -> Result<()> {
