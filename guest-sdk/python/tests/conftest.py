@@ -1,3 +1,4 @@
+import socket
 import ssl
 import subprocess
 import threading
@@ -6,6 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import hypothesis
 import pytest
+from mirror import Mirror
 
 from bellwether_guest import Cache, testing
 from bellwether_guest._memory import caches, checks
@@ -54,8 +56,8 @@ class Echo(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def echoing(tls=None):
-    with ThreadingHTTPServer(("127.0.0.1", 0), Echo) as server:
+def listening(handler, tls=None):
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever).start()
@@ -66,13 +68,13 @@ def echoing(tls=None):
 @pytest.fixture(scope="session")
 def upstream():
     """The address of a server that returns the body of a POST."""
-    with echoing() as address:
+    with listening(Echo) as address:
         yield address
 
 
 @pytest.fixture
-def secure_upstream(tmp_path, monkeypatch):
-    """The same with TLS. This process and its children trust the certificate."""
+def tls(tmp_path, monkeypatch):
+    """The settings of a server. This process and its children trust the certificate."""
     certificate, key = tmp_path / "certificate.pem", tmp_path / "key.pem"
     request = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=upstream"
     extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
@@ -80,5 +82,22 @@ def secure_upstream(tmp_path, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate, key)
-    with echoing(tls) as address:
+    return tls
+
+
+@pytest.fixture
+def secure_upstream(tls):
+    with listening(Echo, tls) as address:
         yield address
+
+
+@pytest.fixture
+def addresses(tls, monkeypatch):
+    """The URLs of `guest/library.py`. Two have a port that is bound but does not listen, so that no other process can get it."""
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with listening(Mirror) as plain, listening(Mirror, tls) as secure, socket.socket() as refusing, socket.socket() as denied:
+        urls = {"URL": f"http://{plain}", "SECURE": f"https://{secure}"}
+        for name, closed in (("REFUSING", refusing), ("DENIED", denied)):
+            closed.bind(("127.0.0.1", 0))
+            urls[name] = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        yield urls

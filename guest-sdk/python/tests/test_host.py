@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import quote
 
+import library
 import pytest
 from cases import CASES
 from update_cases import CASES_OF_1_2, UPDATE_CASES
@@ -394,3 +395,46 @@ def test_component_sends_requests(shop, upstream):
         (f"http://{upstream}/cut", "", "UnavailableError: "),
     ]:
         assert re.match(error, forward(url, options)[2].decode())
+
+
+def in_cpython(calls, addresses):
+    """In a new process, which begins with the top of the module as an instance does."""
+    return json.loads(subprocess.check_output([sys.executable, "-E", "-B", library.__file__], input=json.dumps([calls, addresses]).encode()))
+
+
+def test_standard_library_gives_the_results_of_cpython(new_component, redis, addresses):
+    different = {call: part for row in library.DIFFERENT.values() for call, part in row.items()}
+    calls = [*library.SAME, *different, *library.FRESH]
+    expected = in_cpython(calls, addresses)
+    assert not [call for call in library.SAME if re.match("raises (Name|Syntax|Attribute)Error", expected[call])]
+    allowed = [f"--allow={url.partition('//')[2]}" for name, url in addresses.items() if name != "DENIED"]
+    fresh = []
+    with serving(new_component, redis, *allowed) as send:
+
+        def is_compared_in_a_used_instance():
+            response, body = send("POST", "/library", body=[json.dumps([calls, addresses]).encode()])
+            results = json.loads(body)
+            wrong = [call for call in library.SAME if results[call] != expected[call]]
+            wrong += [call for call, part in different.items() if part not in results[call] or part in expected[call]]
+            assert not wrong, "\n".join(f"{call}\n  CPython:   {expected[call]}\n  component: {results[call]}" for call in wrong)
+            fresh.extend(results[call] for call in library.FRESH)
+            return int(response.headers["x-requests"]) > 1
+
+        wait_until(is_compared_in_a_used_instance)
+    assert len(set(fresh)) == len(fresh)
+
+
+def test_instances_have_their_own_random_numbers(new_component, redis):
+    def repeated(first, second):
+        return {call for call in calls if first[call] == second[call]}
+
+    shared = dict(library.AT_THE_START.values())
+    calls = [*shared, *library.FRESH]
+    instances = [json.loads(start(new_component, redis, "library_calls").communicate(json.dumps([calls, {}]))[0]) for _ in range(2)]
+    assert repeated(*instances) == {call for call in shared if shared[call]}
+    assert repeated(in_cpython(calls, {}), in_cpython(calls, {})) == {call for call in shared if not shared[call]}
+
+
+def test_readme_lists_the_tested_differences_from_cpython():
+    section = (SDK / "README.md").read_text("utf-8").partition("### Differences from CPython")[2].partition("\n#")[0]
+    assert re.findall(r"(?m)^\| (.*?) \|", section)[2:] == [*library.AT_THE_START, *library.DIFFERENT]

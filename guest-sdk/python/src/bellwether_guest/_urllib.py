@@ -2,39 +2,131 @@
 
 from __future__ import annotations
 
+import errno
 import io
+import math
+import socket
 import urllib.request
-from http.client import HTTPMessage, responses
+from http import client
+from types import SimpleNamespace
 from typing import Any
 from urllib.error import URLError
-from urllib.response import addinfourl
+from urllib.parse import quote
 
 from . import http
+from ._arguments import millis
 from ._bindings import Absent
-from ._errors import Error
+from ._errors import Error, InvalidError, UnavailableError
+from ._wasi_http import Failure
+
+_refuse_scheme = urllib.request.UnknownHandler.unknown_open
 
 
 def install() -> None:
     """In a world without outgoing requests, plain HTTP still works over sockets. The host applies its own proxies."""
-    if not isinstance(http._outgoing, Absent) and vars(urllib.request)["_opener"] is None:
+    if isinstance(http._outgoing, Absent):
+        return
+    # Each result of `build_opener` asks this handler last, also one that exists already.
+    urllib.request.UnknownHandler.unknown_open = _open_unknown  # type: ignore[method-assign, assignment]
+    if vars(urllib.request)["_opener"] is None:
         urllib.request.install_opener(urllib.request.build_opener(_Handler, urllib.request.ProxyHandler({})))
 
 
-class _Handler(urllib.request.HTTPHandler):
-    def http_open(self, req: Any) -> Any:
-        body = req.data.read() if hasattr(req.data, "read") else req.data or b""
-        body = bytes(body) if isinstance(body, (bytes, bytearray, memoryview)) else b"".join(body)
-        timeout: dict[str, Any] = {"timeout": req.timeout} if isinstance(req.timeout, (int, float)) else {}
-        try:
-            response = http.request(req.get_method(), req.full_url, headers=req.header_items(), body=body, **timeout)
-        except Error as error:
-            raise URLError(error) from error
-        headers = HTTPMessage()
-        for name, value in response.headers:
-            headers[name] = value
-        result: Any = addinfourl(io.BytesIO(response.body), headers, req.full_url, response.status)
-        result.msg = result.reason = responses.get(response.status, "")
-        return result
+def _open_unknown(self: urllib.request.UnknownHandler, req: urllib.request.Request) -> client.HTTPResponse:
+    if req.type != "https":
+        _refuse_scheme(self, req)
+    handler = _Handler()
+    handler.add_parent(self.parent)
+    return handler.http_open(handler.http_request(req))
 
-    https_open = http_open
-    https_request = urllib.request.HTTPHandler.http_request
+
+class _Handler(urllib.request.HTTPHandler):
+    def http_open(self, req: Any) -> client.HTTPResponse:
+        if req.has_proxy() and req.type == "http":
+            return super().http_open(req)
+        try:
+            return _response(req, _send(req))
+        except Error as error:
+            raise _url_error(error) from error
+
+
+def _send(req: Any) -> http.Response:
+    if req._tunnel_host or req.has_proxy():
+        raise InvalidError("a component cannot choose a proxy for HTTPS: set `HTTPS_PROXY` for the host")
+    headers = {name.lower(): value.decode("latin-1") if isinstance(value, bytes) else str(value) for name, value in req.header_items()}
+    method, body = req.get_method().upper(), _body(req.data)
+    if req.data is not None or "content-length" in headers or method in http._METHODS_WITH_BODY:
+        headers["content-length"] = str(len(body))
+    headers.setdefault("accept-encoding", "identity")
+    # A signature can cover the path, so only what the host would refuse is encoded.
+    target = http._target(req.full_url)._replace(path=quote(req.selector or "/", safe=http._SAFE_IN_PATH + "{}|^\\"))
+    timeout = req.timeout if isinstance(req.timeout, (int, float, type(None))) else socket.getdefaulttimeout() or http._TIMEOUT
+    return http._send(http.Request(method, req.full_url, list(headers.items()), body), target, millis(math.inf if timeout is None else timeout))
+
+
+def _body(data: Any) -> bytes:
+    if hasattr(data, "read"):
+        data = data.read()
+    if isinstance(data, str):
+        return data.encode("latin-1")
+    try:
+        return bytes(memoryview(data))
+    except TypeError:
+        return b"".join(data or ())
+
+
+def _response(req: Any, received: http.Response) -> client.HTTPResponse:
+    """The class of CPython reads the response from memory, so all its methods work."""
+    reason = client.responses.get(received.status, "")
+    lines = [f"HTTP/1.1 {received.status} {reason}", *(f"{name}: {value}" for name, value in received.headers if name != "transfer-encoding")]
+    stream = io.BufferedReader(io.BytesIO("\r\n".join([*lines, "", ""]).encode("latin-1") + received.body))
+    connection: Any = SimpleNamespace(makefile=lambda _: stream)
+    response = client.HTTPResponse(connection, method=req.get_method().upper())
+    response.begin()
+    vars(response).update(url=req.full_url, msg=reason)
+    return response
+
+
+# Each error has the class that CPython raises. It also is a `URLError` whose reason is an error of the SDK, which programs rely on.
+class _Invalid(URLError, ValueError): ...
+
+
+class _ReadTimeout(URLError, TimeoutError): ...
+
+
+class _Disconnected(URLError, client.RemoteDisconnected): ...
+
+
+class _Malformed(URLError, client.HTTPException): ...
+
+
+class _Incomplete(URLError, client.IncompleteRead):
+    partial, expected = b"", None
+
+
+class _Refused(ConnectionRefusedError, UnavailableError): ...
+
+
+class _ConnectTimeout(TimeoutError, UnavailableError): ...
+
+
+_ERRORS: dict[str, type[URLError]] = {
+    "connection read timeout": _ReadTimeout,
+    "http response timeout": _ReadTimeout,
+    "connection terminated": _Disconnected,
+    "http protocol error": _Malformed,
+}
+
+
+def _url_error(error: Error) -> URLError:
+    cause = error.__cause__
+    if isinstance(cause, Failure):
+        if cause.code == "connection refused":
+            return URLError(_Refused(errno.ECONNREFUSED, str(error)))
+        if cause.code == "connection timeout":
+            return URLError(_ConnectTimeout(str(error)))
+        return _ERRORS.get(cause.code, URLError)(error)
+    if isinstance(cause, OSError):
+        # The worlds of projects lack `http-error-code`, so the failure of a body has only a text.
+        return _ReadTimeout(error) if "timeout" in str(cause).lower() else _Incomplete(error)
+    return _Invalid(error) if isinstance(error, InvalidError) else URLError(error)

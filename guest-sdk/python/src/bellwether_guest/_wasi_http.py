@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -13,6 +14,15 @@ types = find("wasi:http", "types", "IncomingRequest.consume", "add `export wasi:
 
 class ReaderGone(ConnectionError):
     """Nobody reads the body any more."""
+
+
+class Failure(OSError):
+    """A request has got no response. `code` is the case of the host's `error-code` in words, such as "connection refused"."""
+
+    def __init__(self, code: object) -> None:
+        self.code = re.sub(r"(?<=.)([A-Z])", r" \1", type(code).__name__.removeprefix("ErrorCode_")).lower()
+        detail = getattr(code, "value", None)
+        super().__init__(self.code + (f" ({detail})" if isinstance(detail, str) else ""))
 
 
 def fields(headers: Iterable[tuple[str, bytes]]) -> Any:

@@ -15,7 +15,7 @@ from ._bindings import IN_COMPONENT, Err, drop, find
 from ._errors import DeniedError, Error, InvalidError, UnavailableError
 from ._settings import is_building
 from ._values import MISSING
-from ._wasi_http import IncomingBody, fields, types, write
+from ._wasi_http import Failure, IncomingBody, fields, types, write
 
 __all__ = ["Request", "Response", "request"]
 
@@ -24,6 +24,9 @@ _outgoing = find("wasi:http", "outgoing-handler", "handle", "add `import wasi:ht
 # What `testing.answer_requests` has set.
 _answer: Callable[[Request], Response] | None = None
 
+_TIMEOUT = 30
+_METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
+_SAFE_IN_PATH = "%/?:@!$&'()*+,;=[]"
 _TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 _HEADER_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
 
@@ -67,7 +70,7 @@ def request(
     headers: Mapping[str, str] | Iterable[tuple[str, str]] = (),
     body: bytes = b"",
     json: object = MISSING,
-    timeout: Duration = 30,
+    timeout: Duration = _TIMEOUT,
 ) -> Response:
     """Sends a request, and returns the response with any status. It follows no redirects.
 
@@ -83,9 +86,12 @@ def request(
         pairs += [] if "content-type" in given else [("content-type", "application/json")]
     method = text(method, "method").upper()
     pairs = [pair for pair in pairs if pair[0] != "content-length"]
-    if body or method in ("POST", "PUT", "PATCH"):
+    if body or method in _METHODS_WITH_BODY:
         pairs.append(("content-length", str(len(body))))
-    message, target, time = Request(method, text(url, "URL"), pairs, body), _target(url), millis(timeout)
+    return _send(Request(method, text(url, "URL"), pairs, body), _target(url), millis(timeout))
+
+
+def _send(message: Request, target: SplitResult, time: int) -> Response:
     _check(message, time)
     if _answer is not None:
         return _answer(message)
@@ -115,7 +121,7 @@ def _target(url: str) -> SplitResult:
         authority = parts.netloc if parts.netloc.isascii() else parts.netloc.encode("idna").decode()
     except ValueError as why:
         raise InvalidError(f"the URL cannot be used: {why}") from None
-    path = quote((parts.path or "/") + (f"?{parts.query}" if parts.query else ""), safe="%/?:@!$&'()*+,;=[]")
+    path = quote((parts.path or "/") + (f"?{parts.query}" if parts.query else ""), safe=_SAFE_IN_PATH)
     return parts._replace(netloc=authority, path=path)
 
 
@@ -143,26 +149,28 @@ def _send_by_host(message: Request, target: SplitResult, time: int) -> Response:
     with ExitStack() as handles:
         try:
             outgoing = _head(message, target)
-            body = outgoing.body()
+            # The host would send an empty stream in chunks, which some servers refuse for a DELETE.
+            body = outgoing.body() if message.body else None
             try:
                 future = handles.enter_context(handle(outgoing, _timeouts(time)))
             except Err:
-                drop(body)
+                if body is not None:
+                    drop(body)
                 raise
-            _send_body(body, message.body)
+            if body is not None:
+                _send_body(body, message.body)
             with future.subscribe() as ready:
                 ready.block()
             result = future.get().value
             if isinstance(result, Err):
-                raise _error(result.value, target.netloc)
+                raise Failure(result.value)
             response = handles.enter_context(result.value)
             with response.headers() as received:
                 headers = [(name, value.decode("latin-1")) for name, value in received.entries()]
             return Response(response.status(), headers, handles.enter_context(IncomingBody(response, "response")).readall())
-        except Err as failure:
-            raise _error(failure.value, target.netloc) from None
-        except OSError as why:
-            raise UnavailableError(f"the request to {target.netloc} failed: {why}") from None
+        except (Err, OSError) as error:
+            why = error if isinstance(error, OSError) else Failure(error.value)
+            raise _error(why, target.netloc) from why
 
 
 def _head(message: Request, target: SplitResult) -> Any:
@@ -198,9 +206,7 @@ def _send_body(body: Any, data: bytes) -> None:
         types.OutgoingBody.finish(body, None)
 
 
-def _error(code: Any, authority: str) -> Error:
-    name = re.sub(r"(?<=.)([A-Z])", r" \1", type(code).__name__.removeprefix("ErrorCode_")).lower()
-    if name == "http request denied":
+def _error(why: OSError, authority: str) -> Error:
+    if isinstance(why, Failure) and why.code == "http request denied":
         return DeniedError(f"the guest may not send requests to {authority}: give `--allow` with this host and its port")
-    detail = getattr(code, "value", None)
-    return UnavailableError(f"the request to {authority} failed: {name}" + (f" ({detail})" if isinstance(detail, str) else ""))
+    return UnavailableError(f"the request to {authority} failed: {why}")

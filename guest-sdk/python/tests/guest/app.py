@@ -7,6 +7,7 @@ import time
 import warnings
 from contextlib import contextmanager
 
+import library
 import refusals
 import shop
 import vectors
@@ -140,6 +141,10 @@ def listed_values(_):
         vectors.check(row)
 
 
+def library_calls(_):
+    library.main()
+
+
 def uncaught_error(_):
     Cache("").get("a")
 
@@ -163,6 +168,10 @@ def application(environ, start_response):
         yield from (b"ab", b"cd")
         time.sleep(0.2)
         cache.set("after", "the last byte")
+        return
+    if path == "/library":
+        start_response("200 OK", [("X-Requests", str(requests))])
+        yield json.dumps(library.evaluate(*json.load(environ["wsgi.input"]))).encode()
         return
     if path == "/after":
         start_response("200 OK", [])(cache.get("after", "").encode())

@@ -18,6 +18,7 @@ from typing import Any
 
 from .._report import PROJECT, print_exception
 from . import environment, files
+from .seeds import seeding_in_each_instance
 from .world import CheckedApp
 
 # Where componentize-py has the standard library, and the bindings with their helpers.
@@ -39,7 +40,7 @@ def load_app(packed: str, warnings: str) -> CheckedApp:
     environment.watch()
     # componentize-py prints through this hook what an export raises.
     sys.excepthook = lambda _kind, error, _stack: print_exception(error)
-    with _noting_host_calls(), _refusing_bind():
+    with _noting_host_calls(), _refusing_bind(), seeding_in_each_instance():
         app = CheckedApp(importlib.import_module("app"))
     with open(warnings, "w", encoding="utf-8") as file:
         file.writelines(f"warning: {difference}\n" for difference in app.differences())
