@@ -34,6 +34,8 @@ export function repairBindings(source, features) {
       // An export of the world can have such a name too.
       source.endsWith("await ", Number(at)) || isDefinition(source, Number(at)) ? call : lowering(sign === "Int", BigInt(String(bits))),
     )
+    // A string of the host would lose a byte order mark at its start.
+    .replace("new TextDecoder()", 'new TextDecoder("utf-8", { ignoreBOM: true })')
     // The cases of a variant share their places, so one with a smaller integer or a float can travel in 64 bits.
     .replace(/\b(variant\d+_\d+ = )((?:BigInt|f64ToI64)\(.*\));$/gm, "$1BigInt.asUintN(64, $2);")
     .replace(/(?<![\w$.]|new |await )Number\((arg\d+)\)/g, "Number(BigInt.asIntN(32, BigInt($1)))")

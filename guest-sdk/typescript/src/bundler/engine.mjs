@@ -9,9 +9,10 @@ import { pathToFileURL } from "node:url";
 import { repairBindings } from "./bindings.mjs";
 import { withCache } from "./engine-cache.mjs";
 import { withFailureReports } from "./failures.mjs";
+import { keepingEntropy, withRandomNumbers } from "./random.mjs";
 import { explainBuildErrors } from "./source-lines.mjs";
 
-/** Makes the build in this process correct the bindings of the engine, name the lines of failures, and keep the prepared engine for later builds. */
+/** Makes the build in this process correct the engine and its bindings, name the lines of failures, and keep the prepared engine for later builds. */
 export async function cacheEngine() {
   const folders = createRequire(realpathSync(argv[1] ?? ".")).resolve.paths("componentize-js") ?? [];
   const tool = folders.map((folder) => join(folder, "@bytecodealliance/componentize-js")).find(existsSync);
@@ -21,10 +22,10 @@ export async function cacheEngine() {
   const library = await import(pathToFileURL(join(tool, "lib/spidermonkey-embedding-splicer.js")).href);
   const { splicer } = /** @type {{ splicer: import("./engine-cache.mjs").Splicer }} */ (library);
   const cached = withCache(splicer, resolve("node_modules/.cache/bellwether-guest"), manifest);
-  splicer.stubWasi = cached.stubWasi;
+  splicer.stubWasi = keepingEntropy(cached.stubWasi);
   splicer.spliceBindings = (module, features, ...more) => {
     const spliced = /** @type {{ jsBindings: string }} */ (cached.spliceBindings(module, features, ...more));
-    return { ...spliced, jsBindings: withFailureReports(repairBindings(spliced.jsBindings, features)) };
+    return { ...spliced, jsBindings: withRandomNumbers(withFailureReports(repairBindings(spliced.jsBindings, features)), features) };
   };
   explainBuildErrors();
 }

@@ -3,7 +3,7 @@
 import { sourceLines, withSourceLines } from "./source-lines.mjs";
 
 /** The engine calls this function when the top of each module has run. */
-const END_OF_BUILD = "function bindExports(sourceName) {";
+export const END_OF_BUILD = "function bindExports(sourceName) {";
 
 // The bindings have a realm of their own, and `contentGlobal` is that of the sources.
 const REPORTS = String.raw`

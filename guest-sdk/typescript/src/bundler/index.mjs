@@ -13,6 +13,7 @@ export function bundleOptions() {
   const { modules, world } = readTypes("types");
   const imports = (/** @type {string} */ name) => world.includes(`// import ${name}`);
   const hasEnvironment = imports("wasi:cli/environment@0.2.10");
+  const isStage = world.includes("// export bellwether:");
   // A module cannot find out which imports its world has, so these conditions choose the modules of the SDK that use them.
   const conditions = [
     imports("bellwether:sync/types@1.2.") ? ["bellwether-1.2"] : [],
@@ -29,7 +30,7 @@ export function bundleOptions() {
     transform: { target: "es2022" },
     plugins: [
       // A stage has no timers and no requests.
-      !world.includes("// export bellwether:") && importFirst(fileURLToPath(new URL("../engine/index.ts", import.meta.url))),
+      importFirst(fileURLToPath(new URL(`../engine/${isStage ? "crypto" : "index"}.ts`, import.meta.url))),
       !hasEnvironment && warnOfEnvironment(),
       recordSourceLines(),
       keepBundle(resolve("build/component.js")),

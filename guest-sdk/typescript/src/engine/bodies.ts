@@ -1,10 +1,11 @@
 // Reading the bodies of `Request` and `Response`.
 //
 // The engine's `formData` turns the bytes of a file into their digits. Its `text` and `json` keep a byte order mark, and refuse bytes that
-// are not UTF-8. Its `blob` loses the type, and it has no `bytes` and no `clone` of a response.
+// are not UTF-8. Its `blob` loses the type, and it has no `bytes` and no `clone` of a response. Its `bodyUsed` overlooks the stream.
 
 import { track } from "../background";
 import { parseForm } from "./form";
+import { wrapGetter } from "./wrap";
 
 type Message = Request | Response;
 
@@ -35,6 +36,19 @@ export function repairBodies(): void {
   }
   Object.assign(Request.prototype, readers);
   Object.assign(Response.prototype, readers, { arrayBuffer, clone });
+  for (const { prototype } of [Request, Response]) {
+    wrapGetter<Message, "bodyUsed">(prototype, "bodyUsed", (message, isUsed) => isUsed || isTaken(message.body));
+  }
+}
+
+/** Only a new message can tell whether a stream was read or has a reader. */
+function isTaken(body: ReadableStream | null): boolean {
+  try {
+    if (body !== null) new Response(body);
+    return false;
+  } catch {
+    return true;
+  }
 }
 
 function clone(this: Response): Response {

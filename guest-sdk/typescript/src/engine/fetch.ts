@@ -1,32 +1,79 @@
 // Requests that a guest sends.
 //
-// The engine's `fetch` follows no redirects, ignores the signal of a request with a body, and gives forms a boundary that is not valid.
+// The engine's `fetch` follows no redirects, and ignores the signal of a request with a body. It sends a method that is not valid as GET,
+// and a stream that has failed as a complete body. It does not use the constructors that `messages.ts` repairs.
 
 import { track } from "../background";
+import { headersFor, isForm, unusedBodyOf } from "./messages";
 
 const MAX_REDIRECTS = 20;
 const REDIRECTS = [301, 302, 303, 307, 308];
 const BODY_HEADERS = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
 const CREDENTIALS = ["authorization", "cookie", "proxy-authorization"];
+const METHOD = /^[\w!#$%&'*+.^`|~-]+$/;
 
-type Fetch = (input: RequestInfo | URL, init: RequestInit) => Promise<Response>;
+type Options = Pick<RequestInit, "body" | "signal"> & { method: string; headers: Headers };
+type Fetch = (url: URL, init: Options) => Promise<Response>;
 
 export function repairFetch(): void {
   const { fetch: original } = globalThis;
-  const send: Fetch = (input, init) => untilAborted(init.signal ?? (input instanceof Request ? input.signal : null), () => original(input, init));
-  const perform: Fetch = async (input, given) => {
-    const init = given.body instanceof FormData ? await withEncodedForm(input, given) : given;
+  const send: Fetch = (url, init) => untilAborted(init.signal ?? null, () => sendOnce(original, url, init));
+  const perform = async (input: RequestInfo | URL, given: RequestInit) => {
+    const request = input instanceof Request ? input : undefined;
+    const [url, options] = [new URL(input instanceof Request ? input.url : input), optionsOf(request, given)];
+    const init = isForm(options.body) ? await withEncodedForm(options) : options;
     // The engine's `Request` forgets its option `redirect`. It may have been "manual", so the response is returned as it is.
-    return input instanceof Request || init.redirect === "manual" ? send(input, init) : follow(send, new URL(input), init);
+    return request !== undefined || given.redirect === "manual" ? send(url, init) : follow(send, url, init, given.redirect);
   };
   globalThis.fetch = (input: RequestInfo | URL, init?: RequestInit) => track(perform(input, init ?? {}));
 }
 
-async function follow(send: Fetch, first: URL, given: RequestInit): Promise<Response> {
+function optionsOf(request: Request | undefined, given: RequestInit): Options {
   // A `Request` can serve as the options, and has no properties of its own to copy.
-  const { method = "GET", body, signal, redirect } = given;
-  const headers = new Headers(given.headers ?? {});
-  let [url, init] = [first, { method, headers, body, signal }];
+  const { method = request?.method ?? "GET", signal = request?.signal } = given;
+  if (!METHOD.test(method)) throw new TypeError(`${JSON.stringify(method)} is no method of HTTP: give one such as "POST"`);
+  // Some servers refuse these methods without `content-length: 0`.
+  const body = given.body ?? (request && unusedBodyOf(request)) ?? (/^(POST|PUT|PATCH)$/i.test(method) ? new Uint8Array() : undefined);
+  return { method, signal, body, headers: headersFor(body, given.headers ?? request?.headers) };
+}
+
+function sendOnce(original: Fetch, url: URL, init: Options): Promise<Response> {
+  if (!["http:", "https:", "blob:"].includes(url.protocol)) {
+    throw new TypeError(`\`fetch\` cannot load ${url.protocol} in a component: use http: or https:`);
+  }
+  url.hash = "";
+  const { body, headers } = init;
+  if (!(body instanceof ReadableStream)) return original(url, init);
+  const length = Number(headers.get("content-length") ?? Infinity);
+  return new Promise((resolve, reject) => void original(url, { ...init, body: stallingOnFailure(body, length, reject) }).then(resolve, reject));
+}
+
+/** The engine cannot break a request off. A body without an end keeps the server from taking a part for the whole. */
+function stallingOnFailure(body: ReadableStream<unknown>, length: number, fail: (error: Error) => void): ReadableStream<Uint8Array> {
+  // A response refuses a stream that was read before.
+  const reader = (new Response(body).body as typeof body).getReader();
+  let sent = 0;
+  return new ReadableStream({
+    async pull(output) {
+      try {
+        const { done, value } = await reader.read();
+        if (done) return output.close();
+        const bytes = (typeof value === "string" ? new TextEncoder().encode(value) : value) as Uint8Array;
+        if (bytes[Symbol.toStringTag] !== "Uint8Array") throw new TypeError("a chunk is no Uint8Array: encode it with TextEncoder");
+        // The engine would trap.
+        if ((sent += bytes.length) > length) throw new RangeError(`it has over ${length} bytes: correct or delete the header \`content-length\``);
+        output.enqueue(bytes);
+      } catch (cause) {
+        fail(new TypeError(`the body of a request has failed: ${String(cause)}`, { cause }));
+        await new Promise(() => undefined);
+      }
+    },
+    cancel: (reason) => reader.cancel(reason),
+  });
+}
+
+async function follow(send: Fetch, url: URL, init: Options, redirect: RequestRedirect | undefined): Promise<Response> {
+  const { headers } = init;
   for (let count = 0; ; count++) {
     const response = await send(url, init);
     const location = REDIRECTS.includes(response.status) ? response.headers.get("location") : null;
@@ -47,12 +94,10 @@ async function follow(send: Fetch, first: URL, given: RequestInit): Promise<Resp
   }
 }
 
-/** The engine's boundary can have a slash, so it needs quotes. */
-async function withEncodedForm(input: RequestInfo | URL, init: RequestInit): Promise<RequestInit> {
+async function withEncodedForm(init: Options): Promise<Options> {
   const form = new Response(init.body);
-  const headers = new Headers(init.headers ?? (input instanceof Request ? input.headers : {}));
-  if (!headers.has("content-type")) headers.set("content-type", (form.headers.get("content-type") ?? "").replace(/=(.*)/, '="$1"'));
-  return { ...init, headers, body: await form.arrayBuffer() };
+  if (!init.headers.has("content-type")) init.headers.set("content-type", form.headers.get("content-type") ?? "");
+  return { ...init, body: await form.arrayBuffer() };
 }
 
 async function untilAborted<T>(signal: AbortSignal | null, work: () => Promise<T>): Promise<T> {

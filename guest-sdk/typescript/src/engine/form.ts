@@ -1,6 +1,4 @@
 // The bodies of forms (RFC 7578).
-//
-// No library is used. Those for the web search with the `Buffer` that jco adds to a bundle, which fails for a `Uint8Array`.
 
 const CR = 13;
 const PARAMETER = /;\s*([\w*-]+)\s*=\s*(?:"((?:\\"|[^"])*)"(?=\s*(?:;|$))|([^;\s]*))/g;

@@ -2,21 +2,31 @@
 //
 // This has to run before the modules that use timers, because jco binds those when the first such module is loaded.
 
+import "./crypto";
+
 import { trackTimers } from "../background";
 import { reportOf } from "../text";
 import { repairBodies } from "./bodies";
+import { repairBuffer } from "./buffer";
+import { repairDecompression } from "./compression";
 import { repairFetch } from "./fetch";
 import { IS_DEFAULT_ENGINE } from "./kind";
+import { repairMessages } from "./messages";
 import { provideProcessEnv } from "./settings";
-import { addStreamFunctions } from "./streams";
+import { repairStreams } from "./streams";
+import { repairUrls } from "./url";
 
 if (IS_DEFAULT_ENGINE) {
   trackTimers();
   logStacks();
   if (!("Intl" in globalThis)) warnOfLocales();
+  repairMessages();
   repairBodies();
   repairFetch();
-  addStreamFunctions();
+  repairStreams();
+  repairDecompression();
+  repairUrls();
+  repairBuffer();
   provideProcessEnv();
 }
 

@@ -49,7 +49,9 @@ export function settingsOfRequest(): Settings {
 
 export function provideProcessEnv(): void {
   if (readEnvironment === undefined) return;
+  const deleted = new Set<string | symbol>();
   const view = viewOf((name) => {
+    if (deleted.has(name)) return undefined;
     if (isBeingBuilt() && !readEarly.has(name)) {
       readEarly.add(name);
       // The build shows only the standard output.
@@ -57,7 +59,14 @@ export function provideProcessEnv(): void {
     }
     return environment().get(name);
   });
-  const env = new Proxy({}, view);
+  const env = new Proxy<Settings>({}, {
+    ...view,
+    set: (own, name, value) => Reflect.set(own, name, String(value)),
+    deleteProperty(own, name) {
+      deleted.add(name);
+      return Reflect.deleteProperty(own, name);
+    },
+  });
   // The `process` that jco adds to the bundle reads `__env__`. Libraries such as Hono read `globalThis.process.env` if there is an
   // `EdgeRuntime`, which stands for an engine with the interfaces of the web and without those of Node.js.
   Object.assign(globalThis, { __env__: env, process: { env }, EdgeRuntime: "bellwether" });

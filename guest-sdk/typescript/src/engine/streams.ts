@@ -1,6 +1,10 @@
 // What the engine's streams lack: `for await`, and the streams that convert text.
 
-export function addStreamFunctions(): void {
+import { wrapConstructor } from "./wrap";
+
+export function repairStreams(): void {
+  // Without a transformer, the engine tries to pass the body of a `fetch` on within the host, and traps.
+  wrapConstructor(TransformStream, (create, given?: Transformer, ...strategies: unknown[]) => create(given ?? {}, ...strategies));
   Object.assign(ReadableStream.prototype, { values, [Symbol.asyncIterator]: values });
   Object.assign(globalThis, { TextDecoderStream, TextEncoderStream });
 }
@@ -32,13 +36,20 @@ class Conversion<I, O extends { length: number }> {
 }
 
 class TextDecoderStream extends Conversion<Uint8Array, string> {
+  readonly encoding: string;
+  readonly fatal: boolean;
+  readonly ignoreBOM: boolean;
+
   constructor(label = "utf-8", options: TextDecoderOptions = {}) {
     const decoder = new TextDecoder(label, options);
     super((chunk) => decoder.decode(chunk ?? new Uint8Array(), { stream: chunk !== undefined }));
+    [this.encoding, this.fatal, this.ignoreBOM] = [decoder.encoding, decoder.fatal, decoder.ignoreBOM];
   }
 }
 
 class TextEncoderStream extends Conversion<string, Uint8Array> {
+  readonly encoding = "utf-8";
+
   constructor() {
     const encoder = new TextEncoder();
     let half = "";

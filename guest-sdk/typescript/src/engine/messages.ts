@@ -1,0 +1,88 @@
+// Making requests and responses, with their headers and forms.
+
+import { wrapConstructor, wrapMethod } from "./wrap";
+
+export function repairMessages(): void {
+  wrapConstructor(Response, (create, body?: BodyInit, init?: ResponseInit) =>
+    isForm(body) ? withForm(body, init?.headers, (safe) => create(safe, init)) : create(body, init),
+  );
+  wrapConstructor(Request, createRequest);
+  // The engine does not encode the location, and gives the response no `url`.
+  wrapMethod(Response, "redirect", (_, redirect, url: string | URL, status?: number) =>
+    Object.defineProperty(redirect(URL.canParse(url) ? new URL(url).href : url, status), "url", { value: "" }),
+  );
+  repairHeaders();
+  wrapMethod(FormData.prototype, "set", setField);
+}
+
+export function isForm(body: unknown): body is FormData | URLSearchParams {
+  return body instanceof FormData || body instanceof URLSearchParams;
+}
+
+/** A copy of the headers. The engine puts `content-length` among them, which is wrong for another body. Without it, the engine counts again. */
+export function headersFor(body: BodyInit | null | undefined, given: HeadersInit | undefined): Headers {
+  const headers = new Headers(given ?? {});
+  if (!(body instanceof ReadableStream)) headers.delete("content-length");
+  return headers;
+}
+
+function createRequest(create: (...args: unknown[]) => Request, input: RequestInfo | URL, init?: RequestInit): Request {
+  const base = input instanceof Request ? input : undefined;
+  // A `Request` can serve as the options, and has no properties of its own to copy.
+  const { method, headers: given = base?.headers, signal, body: own } = init ?? {};
+  // The engine's own pipe would trap, see `streams.ts`.
+  const body = own ?? (base && unusedBodyOf(base)?.pipeThrough(new TransformStream()));
+  const headers = body !== undefined && given instanceof Headers ? headersFor(body, given) : given;
+  const make = (body: unknown) => create(input, { method, headers, signal, body });
+  return isForm(body) ? withForm(body, headers, make) : make(body);
+}
+
+export function unusedBodyOf(request: Request): ReadableStream<Uint8Array> | null {
+  if (request.bodyUsed) throw new TypeError("the body of the request was used already: `clone` the request before its first use");
+  return request.body;
+}
+
+/** The engine frees the text of search parameters twice. It reads a `FormData` only later, and its boundary has slashes without quotes. */
+function withForm<M extends Request | Response>(
+  form: FormData | URLSearchParams,
+  headers: HeadersInit | undefined,
+  make: (body: BodyInit) => M,
+): M {
+  const message = make(form instanceof FormData ? withFields(new FormData(), form) : String(form));
+  if (new Headers(headers ?? {}).has("content-type")) return message;
+  const quoted = (message.headers.get("content-type") ?? "").replace(/=(.*)/, '="$1"');
+  message.headers.set("content-type", form instanceof FormData ? quoted : "application/x-www-form-urlencoded;charset=UTF-8");
+  return message;
+}
+
+function withFields(form: FormData, fields: Iterable<[string, FormDataEntryValue]>): FormData {
+  for (const [name, value] of fields) form.append(name, value);
+  return form;
+}
+
+/** The engine keeps the later fields of the name. */
+function setField(form: FormData, set: (...args: unknown[]) => unknown, name: string, ...rest: unknown[]): void {
+  set(name, ...rest);
+  if (form.getAll(name).length === 1) return;
+  const fields = [...form];
+  const first = fields.findIndex(([other]) => other === name);
+  for (const [other] of fields) form.delete(other);
+  withFields(
+    form,
+    fields.filter(([other], at) => other !== name || at === first),
+  );
+}
+
+/** Among many headers, the engine removes only some values of a name. */
+function repairHeaders(): void {
+  wrapMethod(Headers.prototype, "delete", (headers, remove, name: string) => {
+    do remove(name);
+    while (headers.has(name));
+  });
+  wrapMethod(Headers.prototype, "set", (headers, set, name: string, value: string) => {
+    set(name, value);
+    if (!headers.get(name)?.includes(", ")) return;
+    headers.delete(name);
+    set(name, value);
+  });
+}
