@@ -3,6 +3,9 @@
 import type { ExecutionContext, Handler, Settings } from "../../src/http";
 import { Cache, setting, withLock } from "../../src/index";
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { perform } from "../parity/call";
+import { DIFFERENT_CALLS } from "../parity/differences";
+import { CALLS } from "../parity/index";
 import { REFUSAL_CASES } from "../refusal-cases";
 import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
@@ -43,6 +46,17 @@ function brokenStream(): ReadableStream {
 
 const ROUTES: Record<string, (name: string, request: Request, settings: Settings, context: ExecutionContext) => Promise<Response>> = {
   web: async (name, request) => new Response(await WEB_CASES[name](await request.text()).then(() => "passed", String)),
+  async call(name, request) {
+    const { given, collects } = await request.json();
+    return new Response(await perform(CALLS[name] ?? DIFFERENT_CALLS[name], given, collects), { headers: { "x-requests": String(requests) } });
+  },
+  load: async (_, request) => new Response(await fetch(await request.text()).then(({ status }) => `${status}`, String)),
+  async reject() {
+    void Promise.reject(new Error("nobody awaits this"));
+    await sleep(1);
+    console.error("after the rejection");
+    return new Response();
+  },
   settings: async (name, _, settings) => Response.json([outcomeOf(() => setting(name)), settings[name], process.env[name]]),
   early: async () => Response.json(atBuild),
   upload: async (_, request) => new Response((await request.formData()).get("file")),

@@ -1,13 +1,20 @@
-// Builds `integers.ts` as a new plugin is built, and calls it. `BELLWETHER` is the path of the program.
+// Builds `plugin-component.ts` as a new plugin is built, and calls it. `BELLWETHER` is the path of the program.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync } from "node:fs";
+import { verify } from "node:crypto";
+import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { before, test } from "node:test";
 
+import { perform } from "../parity/call";
+import { CRYPTO_CALLS } from "../parity/crypto";
+import { HOST_DIFFERENCES } from "../parity/differences";
+import { makeGiven } from "../parity/given";
 import { startServer } from "../web-server";
 
 const cwd = "build/plugin";
+const given = makeGiven("");
+let built = "";
 
 function call(text: string): string {
   const command = ["call", "plugin.wasm", text, "--store", "memory:"];
@@ -17,9 +24,13 @@ function call(text: string): string {
 
 before(() => {
   mkdirSync(cwd, { recursive: true });
+  writeFileSync(`${cwd}/given.json`, JSON.stringify(given));
   copyFileSync("build/1.2.0/bundle.mjs", `${cwd}/bundle.mjs`);
-  const options = ["--bundle-config", "bundle.mjs", "--wit", "../../host/integers.wit", "--disable", "http", "--disable", "fetch-event"];
-  execFileSync("jco", ["componentize", "../../host/integers.ts", ...options, "--out", "plugin.wasm"], { cwd });
+  const options = ["--bundle-config", "bundle.mjs", "--wit", "../../host/plugin.wit", "--disable", "http", "--disable", "fetch-event"];
+  built = execFileSync("jco", ["componentize", "../../host/plugin-component.ts", ...options, "--out", "plugin.wasm"], {
+    cwd,
+    encoding: "utf8",
+  });
 });
 
 test("integers keep their signs in both directions", () => {
@@ -34,7 +45,32 @@ test("integer that its type cannot hold fails the call", () => {
   assert.match(call('signed("9223372036854775808")'), /is no s64/);
 });
 
-test("fetch without wasi:http says how to get it", async (t) => {
+for (const name of ["HMAC with keys from the top of the module and from an earlier call", "RSA verifies"]) {
+  test(`plugin does as Node.js: ${name}`, async () =>
+    assert.equal(JSON.parse(call(`outcome("${name}")`)), await perform(CRYPTO_CALLS[name], given)));
+}
+
+test("two instances", async (t) => {
+  const [first, second] = [1, 2].map(() => JSON.parse(JSON.parse(call("report()"))));
+  await t.test("signatures are those of Node.js, also with keys from the top of the module", async () => {
+    assert.deepEqual([first.hmac, first.rsa], [await perform(CRYPTO_CALLS["jose with HS256"], given), given.rsa.signature]);
+    assert.ok(verify("sha256", Buffer.from("body"), { key: given.ec.publicPem, dsaEncoding: "ieee-p1363" }, Buffer.from(first.ec)));
+  });
+  await t.test("instances share no random numbers and no nonces of ECDSA", () => {
+    assert.notEqual(first.number, second.number);
+    assert.notDeepEqual(first.ec, second.ec);
+  });
+  await t.test(HOST_DIFFERENCES.earlyValues, () => {
+    assert.deepEqual(first.early, second.early);
+    assert.ok(first.early.number > 0 && first.early.number < 1 && first.early.time > performance.timeOrigin);
+    assert.match(built, /warning: Math\.random\(\).*plugin-component\.ts:\d/);
+  });
+  await t.test(HOST_DIFFERENCES.earlySecrets, () =>
+    assert.match(first.early.errors.join(), /getRandomValues is called while.*randomUUID is called while/),
+  );
+});
+
+test(HOST_DIFFERENCES.noHttp, async (t) => {
   const web = await startServer();
   t.after(web.stop);
   assert.match(call(`load("${web.url}")`), /remove `--disable http`/);

@@ -11,6 +11,10 @@ import { text } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { perform } from "../parity/call";
+import { DIFFERENCES, DIFFERENT_CALLS, HOST_DIFFERENCES } from "../parity/differences";
+import { makeGiven } from "../parity/given";
+import { CALLS, VARIABLES } from "../parity/index";
 import { REFUSAL_CASES } from "../refusal-cases";
 import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
@@ -88,6 +92,7 @@ before(async () => {
   const address = `127.0.0.1:${await freePort()}`;
   const serve = ["serve", `../${COMPONENT}`, "--listen", address, "--store", `redis://127.0.0.1:${primary}`, "--reuse", "10000"];
   const given = ["--env", "CURRENCY=NOK", "--env", "EARLY=1", "--env", "BOTH=env", "--config-value", "BOTH=config", "--allow", new URL(web.url).host];
+  given.push(...Object.entries(VARIABLES).flatMap(([name, value]) => ["--env", `${name}=${value}`]));
   const caches = ["json", "postcard"].map((name) => `[caches.${name}]\nserializer = "${name}"\n`);
   writeFileSync("build/platform.toml", `version = 1\n[guest]\nlocks = ["*"]\ncaches = ["*"]\n${caches.join("")}`);
   const host = await start(process.env.BELLWETHER ?? "bellwether", [...serve, ...given, "--config", "platform.toml"], /listening on/);
@@ -109,6 +114,47 @@ test("bundle options choose the contract of the world", () => {
 });
 
 for (const name of Object.keys(WEB_CASES)) test(name, async () => assert.equal(await post(`/web/${encodeURIComponent(name)}`, web.url), "passed"));
+
+test("component does as Node.js", async (t) => {
+  const given = makeGiven(web.url);
+  let reuses = 0;
+  async function inComponent(name: string, collects = false): Promise<unknown> {
+    const response = await fetch(`${url}/call/${encodeURIComponent(name)}`, { method: "POST", body: JSON.stringify({ given, collects }) });
+    assert.ok(response.ok, log.slice(-1000));
+    if (response.headers.get("x-requests") !== "1") reuses++;
+    return response.json();
+  }
+  Object.assign(process.env, VARIABLES);
+  // A released `bundle.mjs` has no settings and no RSA. The other calls do not depend on it, so one group stands for them.
+  const names = Object.keys(CALLS).filter((name) => !IS_RELEASED || name.startsWith("HMAC"));
+  for (const name of names) {
+    await t.test(name, async () => {
+      const expected = JSON.parse(await perform(CALLS[name], given));
+      for (const collects of [false, true]) assert.deepEqual(await inComponent(name, collects), expected);
+    });
+  }
+  assert.ok(reuses > names.length / 2, `only ${reuses} calls had a used instance`);
+  for (const [row, steps] of Object.entries(IS_RELEASED ? {} : DIFFERENCES)) {
+    await t.test(`except: ${row}`, async () => {
+      const [stated, inNode] = [steps.map(([, outcome]) => outcome), JSON.parse(await perform(DIFFERENT_CALLS[row], given))];
+      assert.deepEqual(await inComponent(row), stated);
+      stated.forEach((outcome, at) => assert.notDeepEqual(inNode[at], outcome));
+    });
+  }
+});
+
+test(HOST_DIFFERENCES.allowedHosts, async (t) => {
+  const other = await startServer();
+  t.after(other.stop);
+  assert.equal(await post("/load", `${web.url}/echo`), "200");
+  assert.match(await post("/load", `${other.url}/echo`), /Error/);
+});
+
+test(HOST_DIFFERENCES.rejection, async () => {
+  await get("/reject");
+  await logged(/after the rejection/);
+  assert.doesNotMatch(log, /nobody awaits this/);
+});
 
 test("instance is used again, for a thousand requests with locks and computations", async () => {
   // A request can arrive before the instance of the last one is back, so there can be several.

@@ -1,0 +1,32 @@
+// The component for `plugin.wit`, which is built without wasi:http.
+
+import { withErrorText } from "../../src/exports";
+import given from "../build/plugin/given.json";
+import { perform, utf8 } from "../parity/call";
+import { CRYPTO_CALLS, ECDSA, RSA } from "../parity/crypto";
+
+export * from "./integers";
+
+const [rsaKey, ecKey] = await Promise.all([
+  crypto.subtle.importKey("pkcs8", Uint8Array.from(given.rsa.pkcs8), RSA, false, ["sign"]),
+  crypto.subtle.importKey("jwk", given.ec.privateJwk, ECDSA, false, ["sign"]),
+]);
+const signed = async (algorithm: Algorithm, key: CryptoKey) => [...new Uint8Array(await crypto.subtle.sign(algorithm, key, utf8("body")))];
+const { random } = Math;
+const early = {
+  time: Date.now(),
+  number: random(),
+  errors: await Promise.all(
+    [async () => crypto.getRandomValues(new Uint8Array(1)), async () => crypto.randomUUID()].map((draw) => draw().catch(String)),
+  ),
+  // A generator that this has seeded must not be a part of the component.
+  ec: await signed(ECDSA, ecKey),
+};
+
+export const load = withErrorText(async (url: string) => (await fetch(url)).text());
+export const outcome = (name: string) => perform(CRYPTO_CALLS[name], given, true);
+
+export async function report(): Promise<string> {
+  const hmac = await outcome("jose with HS256");
+  return JSON.stringify({ early, number: random(), hmac, rsa: await signed(RSA, rsaKey), ec: await signed(ECDSA, ecKey) });
+}

@@ -1,0 +1,140 @@
+// The table "Differences from Node.js" of the README. Each name here is the first cell of a row.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { createCipheriv, createHash, createSign, randomBytes } from "node:crypto";
+
+import { type Call, type Calls, counting, outcomes, streamOf, utf8 } from "./call";
+import { ECDSA, RSA } from "./crypto";
+import { compress, decompress } from "./streams";
+
+const { subtle } = crypto;
+const sentHeaders = async (server: string, headers = {}) => (await (await fetch(`${server}/seen`, { headers })).json()).headers;
+
+/** Calls, each with its outcome in a component. Under Node.js, each has to have another. */
+export const DIFFERENCES: Record<string, [Call, unknown][]> = {
+  "There is no `Intl`. `toLocaleString` and `localeCompare` ignore locales, and warn.": [
+    [() => typeof Intl, "undefined"],
+    [() => (1234.5).toLocaleString("de-DE"), "1234.5"],
+    [() => "ä".localeCompare("z", "de") > 0, true],
+  ],
+  "Strings have no `normalize`, regular expressions no `\\p{…}`, and `toLowerCase` no final sigma.": [
+    [() => "é".normalize(), "throws TypeError"],
+    [() => new RegExp("\\p{L}", "u").test("é"), "throws SyntaxError"],
+    [() => [..."ΑΣ"].join("").toLowerCase(), "ασ"],
+  ],
+  "`AsyncLocalStorage` loses its value at an `await`, as in `hono/context-storage`.": [
+    [
+      () => {
+        const storage = new AsyncLocalStorage();
+        return new Promise((resolve) => storage.run(1, () => void (async () => resolve((await storage).getStore() ?? "lost"))()));
+      },
+      "lost",
+    ],
+  ],
+  "Timers have no `unref`.": [[() => typeof setTimeout(() => undefined).unref, "undefined"]],
+  "`crypto.subtle` has only `digest`, `importKey`, `sign` and `verify`.": [
+    [() => Object.keys(Object.getPrototypeOf(subtle)), ["digest", "importKey", "sign", "verify"]],
+  ],
+  "Keys are only for HMAC, RSASSA-PKCS1-v1_5 and ECDSA, and only those for HMAC can be `raw`.": [
+    [({ rsa }) => subtle.importKey("jwk", rsa.publicJwk, { ...RSA, name: "RSA-PSS" }, false, ["verify"]), "throws NotSupportedError"],
+    [() => subtle.importKey("raw", counting(16), "AES-GCM", false, ["encrypt"]), "throws NotSupportedError"],
+    [({ ec }) => subtle.importKey("raw", Uint8Array.from(ec.spki.slice(-65)), ECDSA, false, ["verify"]), "throws NotSupportedError"],
+  ],
+  "`node:crypto` throws for ciphers, signatures, MD5, and over 65,536 random bytes.": [
+    [() => typeof createCipheriv("aes-128-gcm", counting(16), counting(12)), "throws Error"],
+    [() => typeof createSign("sha256"), "throws Error"],
+    [() => typeof createHash("md5"), "throws Error"],
+    [() => randomBytes(65_537).length, "throws QuotaExceededError"],
+  ],
+  "Errors have other messages. Some have other classes, as for a bad key, a bad header, or in `atob` and `btoa`.": [
+    [({ rsa }) => subtle.importKey("jwk", rsa.publicJwk, RSA, false, ["sign"]), "throws DataError"],
+    [({ server }) => sentHeaders(server, { a: "\x01" }), "throws Error"],
+    [() => atob("-"), "throws RangeError"],
+    [() => btoa("€"), "throws RangeError"],
+  ],
+  "`fetch` follows no redirects of a `Request` object.": [[async ({ server }) => (await fetch(new Request(`${server}/301`))).status, 301]],
+  "`fetch` adds no `accept`, `accept-encoding` or `user-agent`, and does not decompress a response.": [
+    [async ({ server }) => Object.keys(await sentHeaders(server)), ["host"]],
+    [async ({ server }) => (await (await fetch(`${server}/archive/gzip`)).arrayBuffer()).byteLength, 24],
+  ],
+  "`fetch` ignores `integrity`, and throws for a `data:` URL.": [
+    [async ({ server }) => (await fetch(`${server}/echo`, { integrity: "sha256-AAAA" })).status, 200],
+    [() => fetch("data:,a"), "throws TypeError"],
+  ],
+  "A fetched `statusText` is the usual one of its status. The response to HEAD has an empty body, not `null`.": [
+    [async ({ server }) => (await fetch(`${server}/headers`)).statusText, "OK"],
+    [async ({ server }) => (await fetch(`${server}/headers`, { method: "HEAD" })).body === null, false],
+  ],
+  "A request has no header `host` or `connection`. A new request or response has a `content-length`.": [
+    [({ server }) => [...new Request(server, { headers: { host: "a", connection: "close" } }).headers], []],
+    [() => new Response("abc").headers.get("content-length"), "3"],
+  ],
+  "`Headers` joins cookies with commas. Among more than about 30 headers, the values of one name can change their order.": [
+    [
+      () =>
+        new Headers([
+          ["cookie", "a=1"],
+          ["cookie", "b=2"],
+        ]).get("cookie"),
+      "a=1, b=2",
+    ],
+    [
+      () =>
+        new Headers(Array.from({ length: 70 }, (_, at): [string, string] => [at % 3 ? `x-${at}` : "set-cookie", `${at}`]))
+          .getSetCookie()
+          .every((value, at) => value === `${at * 3}`),
+      false,
+    ],
+  ],
+  "`bodyUsed` is true as soon as the body has a reader. A body has no reader of the mode `byob`.": [
+    [() => [new Response("a")].some((response) => response.body?.getReader() && response.bodyUsed), true],
+    [() => typeof new Response("a").body?.getReader({ mode: "byob" }), "throws TypeError"],
+  ],
+  "`ReadableStream.from` and `Response.error` are missing, and `pipeTo` throws for a `signal`.": [
+    [() => "from" in ReadableStream, false],
+    [() => "error" in Response, false],
+    [() => streamOf(1).pipeTo(new WritableStream(), { signal: new AbortController().signal }), "throws TypeError"],
+  ],
+  "`DecompressionStream` does not notice that `deflate` or `deflate-raw` is cut off. It throws for several members of `gzip`.": [
+    [async () => (await decompress("deflate", (await compress("deflate", counting(300))).slice(0, 99))).length < 300, true],
+    [async () => (await decompress("deflate-raw", (await compress("deflate-raw", counting(300))).slice(0, 99))).length < 300, true],
+    [() => compress("gzip", counting(3)).then((member) => decompress("gzip", member, member)), "throws TypeError"],
+  ],
+  "After an error, a `fatal` decoder keeps the byte order mark of its next text.": [
+    [
+      () => {
+        const decoder = new TextDecoder("utf-8", { fatal: true });
+        return outcomes(
+          () => decoder.decode(Uint8Array.of(255)),
+          () => decoder.decode(utf8("\ufeffa")),
+        );
+      },
+      ["throws TypeError", "\ufeffa"],
+    ],
+  ],
+  "`structuredClone` loses the type of a `Blob`.": [[() => structuredClone(new Blob([], { type: "a/b" })).type, ""]],
+};
+
+/** One call for each row, which gives the outcomes of its steps. */
+export const DIFFERENT_CALLS: Calls = Object.fromEntries(
+  Object.entries(DIFFERENCES).map(([row, steps]): [string, Call] => [
+    row,
+    (given) =>
+      outcomes(
+        ...steps.map(
+          ([call]) =>
+            () =>
+              call(given),
+        ),
+      ),
+  ]),
+);
+
+/** The rows that need a build or a host. Each is the name of a test in `host`. */
+export const HOST_DIFFERENCES = {
+  rejection: "A rejected promise that nobody awaits is not reported.",
+  earlyValues: "At the top of a module, `Date.now()` and `Math.random()` give all instances the value of the build. `Math.random()` warns.",
+  earlySecrets: "At the top of a module, `crypto.getRandomValues` and `crypto.randomUUID` throw.",
+  allowedHosts: "`fetch` reaches only the hosts of `--allow`.",
+  noHttp: "In a new plugin or program, `fetch` throws a `TypeError`.",
+};

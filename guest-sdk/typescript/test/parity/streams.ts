@@ -1,0 +1,96 @@
+// Streams, and the signals that end them.
+
+import { type Calls, chunksOf, counting, delay, each, outcomes, streamOf, utf8, views } from "./call";
+
+const FORMATS = ["gzip", "deflate", "deflate-raw"] as const;
+const bytesOf = async (stream: ReadableStream) => new Uint8Array(await new Response(stream).arrayBuffer());
+export const compress = (format: CompressionFormat, ...chunks: BufferSource[]) =>
+  bytesOf(streamOf(...chunks).pipeThrough(new CompressionStream(format)));
+export const decompress = (format: CompressionFormat, ...chunks: BufferSource[]) =>
+  bytesOf(streamOf(...chunks).pipeThrough(new DecompressionStream(format)));
+
+export const STREAM_CALLS: Calls = {
+  "stream is transformed and split"({ pause }) {
+    const doubling = new TransformStream({
+      start: (output) => output.enqueue(0),
+      transform: async (chunk, output) => output.enqueue(chunk * 2),
+      flush: (output) => output.enqueue(9),
+    });
+    const branches = streamOf(1, 2, 3).pipeThrough(doubling).tee();
+    pause();
+    return each(branches, chunksOf);
+  },
+  async "stream is piped in order"() {
+    const events: unknown[] = [];
+    await streamOf(3, 1, 2).pipeTo(
+      new WritableStream({ write: (chunk) => delay(chunk).then(() => void events.push(chunk)), close: () => void events.push("end") }),
+    );
+    return events;
+  },
+  "stream passes errors on"() {
+    const fail = () => Promise.reject(new RangeError());
+    return outcomes(
+      () => chunksOf(new ReadableStream({ pull: fail }).pipeThrough(new TransformStream())),
+      () => new Response(streamOf(1).pipeThrough(new TransformStream({ transform: fail }))).text(),
+      () => streamOf(1).pipeTo(new WritableStream({ write: fail })),
+      () => new Response(streamOf("text") as never).text(),
+    );
+  },
+  async "stream is cancelled by a break"() {
+    let cancels = 0;
+    const stream = new ReadableStream({ pull: (output) => output.enqueue(1), cancel: () => void cancels++ });
+    for await (const chunk of stream) if (chunk) break;
+    return [cancels, stream.locked];
+  },
+  "stream decodes text": () =>
+    outcomes(
+      async () =>
+        (
+          await chunksOf(
+            streamOf(...Array.from(utf8("\ufeffé🐑"), (byte) => Uint8Array.of(byte)), Uint8Array.of(0xc3)).pipeThrough(
+              new TextDecoderStream(),
+            ),
+          )
+        ).join(""),
+      () => chunksOf(streamOf(Uint8Array.of(0xc3)).pipeThrough(new TextDecoderStream("utf-8", { fatal: true }))),
+      () => [new TextDecoderStream("utf-16le").encoding, new TextEncoderStream().encoding],
+    ),
+  "compression keeps the bytes": ({ pause }) =>
+    each([...FORMATS], async (format) => {
+      const bytes = await compress(format, views()[1], new Uint8Array(200_000), counting(300));
+      pause();
+      return [
+        await crypto.subtle.digest("SHA-1", await decompress(format, bytes.slice(0, 90), bytes.subarray(90, -1), bytes.slice(-1))),
+        await decompress(format, await compress(format)),
+      ];
+    }),
+  async "compression takes a write that is not awaited"() {
+    const { readable, writable } = new DecompressionStream("gzip");
+    const writer = writable.getWriter();
+    return Promise.all([writer.write(await compress("gzip", counting(9))), writer.close(), bytesOf(readable)]);
+  },
+  async "compression refuses gzip that is damaged or cut off"() {
+    const bytes = await compress("gzip", counting(300));
+    // The class of the error depends on the version of Node.js.
+    return each(
+      [bytes.slice(0, 0), bytes.slice(0, 8), bytes.slice(0, 99), bytes.slice(0, -1), bytes.slice().fill(0, 50, 60), counting(30)],
+      (damaged) =>
+        decompress("gzip", damaged).then(
+          ({ length }) => length,
+          () => "refused",
+        ),
+    );
+  },
+  "signal reaches its listeners"({ pause }) {
+    const [control, events] = [new AbortController(), [] as string[]];
+    const signals = [control.signal, AbortSignal.any([control.signal])];
+    for (const signal of signals) signal.addEventListener("abort", ({ type }) => events.push(type));
+    control.signal.onabort = () => events.push("onabort");
+    pause();
+    control.abort(new RangeError());
+    return outcomes(
+      () => events.sort(),
+      () => each(signals, (signal) => signal.throwIfAborted()),
+    );
+  },
+};
