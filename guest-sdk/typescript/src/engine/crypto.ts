@@ -107,7 +107,8 @@ async function orDataError(importKey: () => Promise<CryptoKey>): Promise<CryptoK
 function warnWithoutEntropy(): void {
   if (hasWarned || Symbol.for("bellwether.keptEntropy") in globalThis) return;
   hasWarned = true;
-  console.warn(
+  // For a plain `console`, jco would give a stage under QuickJS an import that the host refuses.
+  globalThis.console.warn(
     "RSA and ECDSA can trap for lack of random numbers: build with the bundle.mjs of a new project, and without `--disable random`",
   );
 }
