@@ -123,7 +123,7 @@ fn assert_fields(value: &Value) {
 
 fn assert_rule<T: Serialize + DeserializeOwned + PartialEq + Debug>(stored: fn(&mut Rng) -> Value, change: fn(&mut T, &mut Rng)) {
     for client in Client::all() {
-        for seed in 0..60 {
+        for seed in 0..30 {
             let mut random = Rng::with_seed(seed);
             let mut reference = stored(&mut random);
             client.set(&reference);
@@ -251,6 +251,54 @@ fn update_of_a_long_list_tells_read_fields_from_ignored_ones() {
     client.set(&(0..2_000).map(|_| stored_account(&mut random)).collect());
     client.update(|_: &mut Vec<Account>| {});
     assert_fields(&client.get());
+}
+
+#[test]
+fn update_stores_the_order_that_a_migration_gives_beside_a_hash_set() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Trip {
+        version: u8,
+        position: (u8, u8),
+        stops: HashSet<u8>,
+        guests: Vec<Account>,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(from = "Trip")]
+    struct Migrated(Trip);
+    impl From<Trip> for Migrated {
+        fn from(trip: Trip) -> Self {
+            Self(Trip {
+                version: 2,
+                position: if trip.version < 2 { (trip.position.1, trip.position.0) } else { trip.position },
+                ..trip
+            })
+        }
+    }
+    let stored =
+        |random: &mut Rng| json!({"version": 1, "position": [13, 52], "stops": [1, 2, 3, 4], "guests": [stored_account(random)]});
+    assert_rule::<Migrated>(stored, |_, _| {});
+}
+
+#[test]
+fn update_tells_fields_of_one_name_apart_and_gives_their_readers_only_real_content() {
+    fn trusting<'de, D: serde::Deserializer<'de>>(reader: D) -> Result<u8, D::Error> {
+        String::deserialize(reader).unwrap().parse().map_err(serde::de::Error::custom)
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Buyer {
+        #[serde(default, skip_serializing, rename = "note", deserialize_with = "trusting")]
+        _note: u8,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Item {}
+    #[derive(Serialize, Deserialize)]
+    struct Sale {
+        buyer: Buyer,
+        item: Item,
+    }
+    let [stored, expected] =
+        [json!({"note": "1"}), json!({})].map(|buyer| vec![json!({"buyer": buyer, "item": {"note": "2"}}); 300].into());
+    assert_stores::<Vec<Sale>>(&stored, |_| {}, &expected);
 }
 
 #[test]

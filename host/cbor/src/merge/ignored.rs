@@ -1,34 +1,43 @@
 //! Finds out which stored fields a type reads, and which it ignores.
 //!
 //! The decoder cannot see that under `flatten` or `tag`, where serde copies all fields into its buffer. So the type reads a *probe*: the
-//! value with a second copy of some fields, whose content fits no type. A struct refuses a known field that comes twice, and a map
-//! refuses the content. An ignored field causes no error.
+//! value with a second copy of some fields. A struct refuses a known field that comes twice. Maps and flattened enums do not, so the
+//! copies in a second probe have content that fits no type. An ignored field causes no error in either.
 
 use std::cell::Cell;
 use std::collections::{HashSet, VecDeque};
+use std::hash::Hash;
 
 use ciborium_ll::Header;
 
+use super::pairing::hash;
 use crate::items::{Parts, put, untagged};
 
-/// `{[]: null}`, and null for a reader that needs JSON.
+/// `{[]: null}`.
 const MISFIT: &[u8] = b"\xa1\x80\xf6";
-const NULL: &[u8] = b"\xf6";
 
-/// The probes of one value have at most this many bytes together, but a large value still gets [`MIN_PROBES`].
-const PROBE_BYTES: usize = 1 << 20;
-const MIN_PROBES: usize = 32;
+/// The search tries as many groups of fields as the value fits into this size, but at least [`MIN_TRIALS`].
+const TRIAL_BYTES: usize = 1 << 20;
+const MIN_TRIALS: usize = 32;
 
 thread_local! {
     static FAULTS: Cell<usize> = const { Cell::new(0) };
 }
 
-/// A field of a stored value. Both slices are parts of that value.
+/// A field of a stored value. The slices are parts of that value.
 #[derive(Clone, Copy)]
 pub(super) struct Field<'a> {
-    pub(super) depth: usize,
+    pub(super) path: Path,
     pub(super) key: &'a [u8],
+    pub(super) value: &'a [u8],
     pub(super) map: &'a [u8],
+}
+
+/// The place of a map. The items of a list share theirs. Maps at one place are taken to have one type.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Path {
+    depth: usize,
+    hash: u64,
 }
 
 /// The type that reads a value.
@@ -43,25 +52,34 @@ pub(crate) fn count_fault() {
     FAULTS.set(FAULTS.get().wrapping_add(1));
 }
 
+impl Path {
+    pub(super) fn join(self, step: impl Hash) -> Self {
+        Self { depth: self.depth + 1, hash: hash((self.hash, step)) }
+    }
+}
+
 impl Reader<'_> {
-    /// The fields that are not shown to be ignored, by the addresses of their keys. One probe is enough if there are none.
+    /// The fields that are not shown to be ignored, by the addresses of their keys. One trial is enough if there are none.
     pub(super) fn read_fields(&self, value: &[u8], fields: &mut [Field<'_>]) -> HashSet<*const u8> {
         if fields.is_empty() {
             return HashSet::new();
         }
-        fields.sort_by_key(|field| (field.depth, field.key));
+        fields.sort_by_key(|field| (field.path.depth, field.key, field.path.hash));
         let (usual, mut open, mut read) = (self.faults(value), VecDeque::from([&*fields]), Vec::new());
-        for _ in 0..(PROBE_BYTES / value.len()).max(MIN_PROBES) {
+        for _ in 0..(TRIAL_BYTES / value.len()).max(MIN_TRIALS) {
             let Some(group) = open.pop_front() else { break };
-            if usual.is_some() && self.probe(value, group).and_then(|probe| self.faults(&probe)) == usual {
+            let passes = |content| usual.is_some() && probe(value, group, content).and_then(|probe| self.faults(&probe)) == usual;
+            // In this order, so that no `deserialize_with` of a field gets the misfit.
+            if passes(None) && (self.needs_json || passes(Some(MISFIT))) {
                 continue;
             }
             // Fields of one name mostly have one answer, so they are split last.
-            let names: Vec<_> = group.chunk_by(|a, b| (a.depth, a.key) == (b.depth, b.key)).map(<[_]>::len).collect();
-            match group.split_at(names[..names.len() / 2].iter().sum()) {
-                ([], [field]) => read.push(field),
-                ([], _) => open.extend(group.chunks(group.len().div_ceil(2))),
-                (first, second) => [second, first].into_iter().for_each(|half| open.push_front(half)),
+            if let Some(halves) = split(group, |field| (field.path.depth, field.key)) {
+                halves.into_iter().rev().for_each(|half| open.push_front(half));
+            } else if let Some(halves) = split(group, |field| field.path.hash) {
+                open.extend(halves);
+            } else {
+                read.extend(group);
             }
         }
         open.into_iter().flatten().chain(read).map(|field| field.key.as_ptr()).collect()
@@ -72,22 +90,28 @@ impl Reader<'_> {
         let earlier = FAULTS.get();
         (self.accepts)(value).then(|| FAULTS.get().wrapping_sub(earlier))
     }
+}
 
-    /// The value with a copy of each of these fields at the start of its map.
-    fn probe(&self, value: &[u8], fields: &[Field<'_>]) -> Option<Vec<u8>> {
-        let (mut fields, mut rest, mut out) = (fields.to_vec(), Parts(value), Vec::new());
-        fields.sort_unstable_by_key(|field| field.map.as_ptr());
-        for siblings in fields.chunk_by(|a, b| std::ptr::eq(a.map, b.map)) {
-            let distance = untagged(siblings.first()?.map).as_ptr().addr().checked_sub(rest.0.as_ptr().addr())?;
-            out.extend(rest.0.split_off(..distance)?);
-            let (Header::Map(length), _) = rest.next()? else { return None };
-            put(&mut out, Header::Map(length.map(|length| length.saturating_add(siblings.len()))));
-            for field in siblings {
-                out.extend(field.key);
-                out.extend(if self.needs_json { NULL } else { MISFIT });
-            }
+/// Splits sorted items so that each part has half of the keys. `None` if there is only one key.
+fn split<T, K: PartialEq>(items: &[T], key: impl Fn(&T) -> K) -> Option<[&[T]; 2]> {
+    let runs: Vec<_> = items.chunk_by(|a, b| key(a) == key(b)).map(<[_]>::len).collect();
+    (runs.len() > 1).then(|| items.split_at(runs.iter().take(runs.len() / 2).sum()).into())
+}
+
+/// The value with a copy of each of these fields at the start of its map. A copy has this content, or else that of its field.
+fn probe(value: &[u8], fields: &[Field<'_>], content: Option<&[u8]>) -> Option<Vec<u8>> {
+    let (mut fields, mut rest, mut out) = (fields.to_vec(), Parts(value), Vec::new());
+    fields.sort_unstable_by_key(|field| field.map.as_ptr());
+    for siblings in fields.chunk_by(|a, b| std::ptr::eq(a.map, b.map)) {
+        let distance = untagged(siblings.first()?.map).as_ptr().addr().checked_sub(rest.0.as_ptr().addr())?;
+        out.extend(rest.0.split_off(..distance)?);
+        let (Header::Map(length), _) = rest.next()? else { return None };
+        put(&mut out, Header::Map(length.map(|length| length.saturating_add(siblings.len()))));
+        for field in siblings {
+            out.extend(field.key);
+            out.extend(content.unwrap_or(field.value));
         }
-        out.extend(rest.0);
-        Some(out)
     }
+    out.extend(rest.0);
+    Some(out)
 }

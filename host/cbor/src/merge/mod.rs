@@ -3,19 +3,21 @@
 //! Another language, or a later version of the type, may have written the stored value. So the result also gets the fields that the
 //! reader has ignored, and the stored form of what the update has not changed.
 
+use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 
 use ciborium_ll::{Header, simple};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::ignored::Field;
 pub(super) use self::ignored::count_fault;
+use self::ignored::{Field, Path};
 use super::encode::{Buffers, Form, write};
 use super::exact::{TYPESCRIPT, plain_form};
 use super::items::{Container, Parts, head_of, join, untagged};
 use super::{Format, address, decode, encode};
 
+mod comparison;
 mod ignored;
 mod pairing;
 
@@ -33,7 +35,7 @@ enum Keep {
     Everything,
     /// Nothing of a list that has changed, except by appending. The items of a set cannot always be paired.
     OutsideChangedLists,
-    /// No stored form, and nothing of lists. The meaning of a field can depend on another one, such as a version.
+    /// No stored form. The meaning of a field can depend on another one, such as a version.
     IgnoredFields,
 }
 
@@ -77,8 +79,9 @@ impl<'a> Original<'a> {
                 (merged, _) = Merge::run(keep, &reader, &merged, after, after);
             }
             let merged = if merged == stored { self.stored.to_vec() } else { [start, &merged].concat() };
-            let found = read_back(&merged)?;
-            (found == wanted || keep.sorted(&found, true) == keep.sorted(&wanted, true)).then_some(merged)
+            // A wrong item of a changed set must not pass for the right one in another order.
+            let may_nest_sets = keep != Keep::Everything;
+            comparison::is_same(&read_back(&merged)?, &wanted, may_nest_sets, || read_back(after)).then_some(merged)
         })
     }
 }
@@ -87,26 +90,26 @@ impl<'a> Merge<'a> {
     /// The merged value, and whether it has fields that the reader has ignored.
     fn run(keep: Keep, reader: &ignored::Reader<'_>, stored: &'a [u8], before: &[u8], after: &[u8]) -> (Vec<u8>, bool) {
         let mut merge = Self { keep, read: HashSet::new(), unwritten: Vec::new() };
-        let mut merged = merge.item(stored, before, after, 0);
+        let mut merged = merge.item(stored, before, after, Path::default());
         merge.read = reader.read_fields(stored, &mut merge.unwritten);
         if !merge.read.is_empty() {
             merge.unwritten.clear();
-            merged = merge.item(stored, before, after, 0);
+            merged = merge.item(stored, before, after, Path::default());
         }
         (merged, !merge.unwritten.is_empty())
     }
 
     /// The recursion follows `after`, whose depth the encoder has limited.
-    fn item(&mut self, stored: &'a [u8], before: &[u8], after: &[u8], depth: usize) -> Vec<u8> {
+    fn item(&mut self, stored: &'a [u8], before: &[u8], after: &[u8], path: Path) -> Vec<u8> {
         if stored == before {
             return after.to_vec();
         }
         let keeps_forms = self.keep != Keep::IgnoredFields;
         let merged = match (Container::of(stored), Container::of(before), Container::of(after)) {
             (Some(kept), Some(old), Some(new)) if old.tags == new.tags => match (kept.is_map, old.is_map, new.is_map) {
-                (true, true, true) if !has_converted_keys(&kept, &old) => Some(self.fields(stored, (kept, old, new), depth)),
-                (true, true, true) if keeps_forms && before == after => self.values(&kept, &old, depth),
-                (false, false, false) if keeps_forms => self.list((kept, old, new), depth),
+                (true, true, true) if !has_converted_keys(&kept, &old) => Some(self.fields(stored, (kept, old, new), path)),
+                (true, true, true) if keeps_forms && before == after => self.values(&kept, &old, path),
+                (false, false, false) => self.list((kept, old, new), path),
                 _ => None,
             },
             _ => (keeps_forms && before == after && may_be_form_of(stored, before)).then(|| stored.to_vec()),
@@ -114,18 +117,20 @@ impl<'a> Merge<'a> {
         merged.unwrap_or_else(|| after.to_vec())
     }
 
-    fn fields(&mut self, map: &'a [u8], (stored, before, after): Versions<'a, '_>, depth: usize) -> Vec<u8> {
+    fn fields(&mut self, map: &'a [u8], (stored, before, after): Versions<'a, '_>, path: Path) -> Vec<u8> {
         let [old, mut new] =
             [&before, &after].map(|map| map.pairs().map(|(key, value)| (untagged(key), value)).collect::<HashMap<_, _>>());
+        // The written names tell the variants of an enum apart.
+        let shape = LazyCell::new(|| path.join(before.pairs().map(|(key, _)| key).collect::<Vec<_>>()));
         let mut fields = Vec::new();
         for (key, value) in stored.pairs() {
             let (old, new) = (old.get(untagged(key)).copied(), new.remove(untagged(key)));
             let is_unwritten = old == new && old.is_none_or(|old| !may_be_form_of(value, old));
             if is_unwritten && !self.read.contains(&key.as_ptr()) {
-                self.unwritten.push(Field { depth, key, map });
+                self.unwritten.push(Field { path: *shape, key, value, map });
                 fields.push((key, value.to_vec()));
             } else if let Some(new) = new {
-                fields.push((key, old.map_or_else(|| new.to_vec(), |old| self.item(value, old, new, depth + 1))));
+                fields.push((key, old.map_or_else(|| new.to_vec(), |old| self.item(value, old, new, path.join(key)))));
             }
         }
         fields.extend(after.pairs().filter(|(key, _)| new.contains_key(untagged(key))).map(|(key, new)| (key, new.to_vec())));
@@ -140,28 +145,31 @@ impl<'a> Merge<'a> {
     }
 
     /// For an unchanged map whose keys have another stored form.
-    fn values(&mut self, stored: &Container<'a>, before: &Container<'_>, depth: usize) -> Option<Vec<u8>> {
+    fn values(&mut self, stored: &Container<'a>, before: &Container<'_>, path: Path) -> Option<Vec<u8>> {
         let [kept, old] = [stored, before].map(|map| map.pairs().map(|(_, value)| value).collect::<Vec<_>>());
-        let pairs = stored.pairs().zip(pairing::partners(&kept, &old)?);
-        let parts: Vec<_> = pairs.map(|((key, value), old)| [key, &self.item(value, old, old, depth + 1)].concat()).collect();
+        let pairs = stored.pairs().zip(pairing::partners(&kept, &old)?.items);
+        let parts: Vec<_> = pairs.map(|((key, value), old)| [key, &self.item(value, old, old, path)].concat()).collect();
         Some(join(stored.tags, Header::Map(Some(parts.len())), &parts))
     }
 
     /// A changed item is written whole, because nothing tells which of the stored ones it was.
-    fn list(&mut self, (stored, before, after): Versions<'a, '_>, depth: usize) -> Option<Vec<u8>> {
+    fn list(&mut self, (stored, before, after): Versions<'a, '_>, path: Path) -> Option<Vec<u8>> {
         let is_unchanged = before.items == after.items;
-        let may_merge = stored.tags == before.tags && (self.keep == Keep::Everything || after.items.starts_with(&before.items));
+        let may_merge =
+            stored.tags == before.tags && (self.keep != Keep::OutsideChangedLists || after.items.starts_with(&before.items));
         if !is_unchanged && !may_merge {
             return None;
         }
-        let origins = pairing::origins(&stored.items, &before.items, &after.items)?;
-        let merge = |(new, origin): (&&[u8], &Option<_>)| {
-            origin.map_or_else(|| new.to_vec(), |kept| self.item(kept, new, new, depth + 1))
-        };
+        // Only its stored form shows in the result that a guess was wrong.
+        let keeps_forms = self.keep != Keep::IgnoredFields;
+        let partners = pairing::partners(&before.items, &stored.items).filter(|partners| keeps_forms || partners.is_certain)?;
+        let origins = pairing::origins(&partners.items, &before.items, &after.items);
+        let merge =
+            |(new, origin): (&&[u8], &Option<_>)| origin.map_or_else(|| new.to_vec(), |kept| self.item(kept, new, new, path));
         let items: Vec<_> = after.items.iter().zip(&origins).map(merge).collect();
         let head = Header::Array(Some(items.len()));
         // The order of a set is a part of its stored form.
-        let is_as_stored = is_unchanged && items.iter().map(|item| Some(&item[..])).eq(origins);
+        let is_as_stored = keeps_forms && is_unchanged && items.iter().map(|item| Some(&item[..])).eq(origins);
         Some(if is_as_stored { join(stored.tags, head, &stored.items) } else { join(stored.tags, head, &items) })
     }
 }
@@ -199,24 +207,5 @@ fn may_be_form_of(stored: &[u8], read: &[u8]) -> bool {
         | (Positive(_) | Negative(_), Positive(_) | Negative(_))
         | (Simple(_) | Text(Some(0)), _) => kept == own,
         _ => number(kept).zip(number(own)).is_none_or(|(kept, own)| kept == own),
-    }
-}
-
-impl Keep {
-    /// An item in a form that does not depend on the order of hash maps and hash sets. An array within a merged list keeps its order,
-    /// so that a wrong item of that list is noticed.
-    fn sorted(self, item: &[u8], may_be_set: bool) -> Vec<u8> {
-        let Some(Container { tags, is_map, items }) = Container::of(item) else { return item.to_vec() };
-        let sorted = |items: &[&[u8]]| {
-            items
-                .iter()
-                .flat_map(|item| self.sorted(item, may_be_set && (is_map || self != Self::Everything)))
-                .collect::<Vec<_>>()
-        };
-        let mut parts: Vec<_> = items.chunks(if is_map { 2 } else { 1 }).map(sorted).collect();
-        if is_map || may_be_set {
-            parts.sort_unstable();
-        }
-        join(tags, if is_map { Header::Map(Some(parts.len())) } else { Header::Array(Some(parts.len())) }, &parts)
     }
 }
