@@ -20,9 +20,6 @@ use crate::{session, signals};
 /// The pause between checks whether a process group still has members.
 const GROUP_POLL: Duration = Duration::from_millis(20);
 
-/// How often the processes of a command without a group are searched and killed.
-const KILL_ROUNDS: usize = 10;
-
 /// A running command.
 pub(crate) struct Running {
     child: Child,
@@ -99,13 +96,7 @@ impl Running {
         // A stopped process reacts to SIGCONT and SIGKILL only.
         self.send(Signal::CONT);
         if timeout(grace, self.all_ended()).await.is_err() {
-            // One of them may start a process between the search and its signal.
-            for _ in 0..KILL_ROUNDS {
-                self.send(Signal::KILL);
-                if self.living_descendants().is_empty() {
-                    break;
-                }
-            }
+            self.send(Signal::KILL);
             // Nothing can be done about a process that cannot even be killed.
             let _ = self.child.wait().await;
         }
@@ -115,35 +106,26 @@ impl Running {
     async fn all_ended(&mut self) {
         let _ = self.child.wait().await;
         // The system notifies a parent of the end of its child, but nobody of the end of a group.
-        while self.group().is_some_and(has_members) || !self.living_descendants().is_empty() {
+        while self.group().is_some_and(has_members) || self.descendants.as_ref().is_some_and(Descendants::are_alive) {
             sleep(GROUP_POLL).await;
         }
     }
 
-    fn living_descendants(&self) -> Vec<Pid> {
-        self.descendants.as_ref().map(Descendants::living).unwrap_or_default()
-    }
-
     /// Sends a signal to the command, and to the processes that it has started.
     pub(crate) fn send(&self, signal: Signal) {
-        let report = |sent| match sent {
-            // A process that has ended needs no signal.
-            Ok(()) | Err(Errno::SRCH) => {}
-            Err(why) => tracing::warn!("cannot send {signal:?} to the command: {why}"),
+        // After the wait for the command, the system may reuse its process ID. The ID of a group is not reused while it has members.
+        let pid = self.pid.filter(|_| self.child.id().is_some());
+        let to_command = || pid.map_or(Ok(()), |pid| kill_process(pid, signal));
+        let sent = match (self.group(), &self.descendants) {
+            (Some(group), _) => kill_process_group(group, signal),
+            (None, Some(descendants)) => descendants.send(signal, to_command),
+            (None, None) => to_command(),
         };
-        if let Some(group) = self.group() {
-            // The ID of a group is not reused while it has members.
-            return report(kill_process_group(group, signal));
-        }
-        // Before the signal, which can make orphans of them.
-        let descendants = self.living_descendants();
-        // After the wait for the command, the system may reuse its process ID.
-        if let Some(pid) = self.pid.filter(|_| self.child.id().is_some()) {
-            report(kill_process(pid, signal));
-        }
-        for pid in descendants {
-            // As in a group, the processes of other users are left out.
-            let _ = kill_process(pid, signal);
+        // A process that has ended needs no signal.
+        if let Err(why) = sent
+            && why != Errno::SRCH
+        {
+            tracing::warn!("cannot send {signal:?} to the command: {why}");
         }
     }
 }

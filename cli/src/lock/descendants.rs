@@ -1,4 +1,4 @@
-//! Finds the processes that a command has started, if the command shares this program's process group.
+//! Signals the processes that a command has started, if the command shares this program's process group.
 //!
 //! A signal to that group would also reach the rest of a pipeline, and the script that has started this program.
 
@@ -7,7 +7,10 @@ use std::process::Command;
 use std::sync::Once;
 
 use parking_lot::Mutex;
-use rustix::process::{Pid, getpid};
+use rustix::process::{Pid, Signal, getpid, kill_process};
+
+/// Another user's process cannot be stopped, and may go on starting new ones.
+const MAX_SEARCHES: usize = 10;
 
 /// The processes that would be in the command's process group if it had one.
 pub(super) struct Descendants {
@@ -32,13 +35,46 @@ impl Descendants {
         Self { command, variables, known: Mutex::new(vec![command]) }
     }
 
-    /// Searches them, without the command itself. Parents come first, so that a script does not go on after its child has ended.
-    pub(super) fn living(&self) -> Vec<Pid> {
+    pub(super) fn are_alive(&self) -> bool {
+        !self.search().is_empty()
+    }
+
+    /// Signals the command by `to_command`, and then the others. As in a group, the processes of other users are left out.
+    pub(super) fn send<T>(&self, signal: Signal, to_command: impl FnOnce() -> T) -> T {
+        // Other signals must not continue a command that somebody has paused.
+        let is_final = matches!(signal, Signal::TERM | Signal::KILL);
+        let all = if is_final { self.stop_all() } else { self.search() };
+        let sent = to_command();
+        send_each(all.iter().filter(|pid| pid.as_raw_pid() != self.command), signal);
+        if is_final {
+            // A parent such as `su` would react to a child that is still stopped.
+            send_each(all.iter().rev(), Signal::CONT);
+        }
+        sent
+    }
+
+    /// Stops them, so that none starts a process between the search and its signal.
+    fn stop_all(&self) -> Vec<Pid> {
+        let mut stopped = Vec::new();
+        for _ in 0..MAX_SEARCHES {
+            let mut new = self.search();
+            new.retain(|pid| !stopped.contains(pid));
+            if new.is_empty() {
+                break;
+            }
+            send_each(&new, Signal::STOP);
+            stopped.extend(new);
+        }
+        stopped
+    }
+
+    /// The living ones, with the command itself. Parents come first, so that a script does not go on after its child has ended.
+    fn search(&self) -> Vec<Pid> {
         let mut others = list_processes().unwrap_or_default();
         let Some(&Process { group, .. }) = others.iter().find(|process| process.id == getpid().as_raw_pid()) else {
             static WARNING: Once = Once::new();
             WARNING.call_once(|| {
-                tracing::warn!("in this terminal, signals miss the command's children: mount /proc, or use `setsid`")
+                tracing::warn!("in this terminal, signals miss the command's children: mount /proc, or use `setsid`");
             });
             return Vec::new();
         };
@@ -53,7 +89,7 @@ impl Descendants {
         while let Some(child) = others.iter().position(|process| known.contains(&process.parent)) {
             known.push(others.swap_remove(child).id);
         }
-        known.iter().filter(|id| **id != self.command).filter_map(|id| Pid::from_raw(*id)).collect()
+        known.iter().filter_map(|id| Pid::from_raw(*id)).collect()
     }
 
     fn has_variables(&self, id: i32) -> bool {
@@ -69,6 +105,12 @@ impl Process {
         let mut columns = columns.split_whitespace();
         columns.next().filter(|state| !state.starts_with('Z'))?;
         Some(Self { id: id.parse().ok()?, parent: columns.next()?.parse().ok()?, group: columns.next()?.parse().ok()? })
+    }
+}
+
+fn send_each<'a>(processes: impl IntoIterator<Item = &'a Pid>, signal: Signal) {
+    for pid in processes {
+        let _ = kill_process(*pid, signal);
     }
 }
 

@@ -110,7 +110,8 @@ fn lost_lock_ends_the_orphans_of_a_script() {
 
 #[test]
 fn signal_to_the_program_reaches_the_children_of_a_script() {
-    assert_work_ends("(sleep 20; echo survived) & true", "kill $PPID");
+    // The script is still starting them when the signal is passed on.
+    assert_work_ends("kill $PPID", "for n in $(seq 200); do (sleep 20; echo survived) & sleep 0.002; done");
 }
 
 #[test]
