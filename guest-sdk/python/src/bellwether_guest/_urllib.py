@@ -45,7 +45,7 @@ class _Handler(urllib.request.HTTPHandler):
         if req.has_proxy() and req.type == "http":
             return super().http_open(req)
         try:
-            return _response(req, _send(req))
+            return _Response(req, _send(req))
         except Error as error:
             raise _url_error(error) from error
 
@@ -75,16 +75,30 @@ def _body(data: Any) -> bytes:
         return b"".join(data or ())
 
 
-def _response(req: Any, received: http.Response) -> client.HTTPResponse:
-    """The class of CPython reads the response from memory, so all its methods work."""
-    reason = client.responses.get(received.status, "")
-    lines = [f"HTTP/1.1 {received.status} {reason}", *(f"{name}: {value}" for name, value in received.headers if name != "transfer-encoding")]
-    stream = io.BufferedReader(io.BytesIO("\r\n".join([*lines, "", ""]).encode("latin-1") + received.body))
-    connection: Any = SimpleNamespace(makefile=lambda _: stream)
-    response = client.HTTPResponse(connection, method=req.get_method().upper())
-    response.begin()
-    vars(response).update(url=req.full_url, msg=reason)
-    return response
+class _Response(client.HTTPResponse):
+    """The class of CPython reads the response from memory, so all its methods work. It can also seek, which programs rely on."""
+
+    def __init__(self, req: Any, received: http.Response) -> None:
+        reason = client.responses.get(received.status, "")
+        headers = [f"{name}: {value}" for name, value in received.headers if name != "transfer-encoding"]
+        head = "\r\n".join([f"HTTP/1.1 {received.status} {reason}", *headers, "", ""]).encode("latin-1")
+        connection: Any = SimpleNamespace(makefile=lambda _: io.BytesIO(head))
+        super().__init__(connection, method=req.get_method().upper())
+        self.begin()
+        self._body = received.body
+        vars(self).update(url=req.full_url, msg=reason, fp=io.BufferedReader(io.BytesIO(self._body)))
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET, /) -> int:
+        # The base class drops its stream at the end of the body.
+        if self.isclosed():
+            self.fp = io.BufferedReader(io.BytesIO(self._body))
+            self.fp.seek(0, io.SEEK_END)
+        position = self.fp.seek(offset, whence)
+        self.length = max(len(self._body) - position, 0)
+        return position
 
 
 # Each error has the class that CPython raises. It also is a `URLError` whose reason is an error of the SDK, which programs rely on.

@@ -102,7 +102,10 @@ DIFFERENT = {
     "the method": {"sent(URL, method='purge')['method']": "PURGE"},
     "the URL": {"sent(URL + '/a é')['path']": "/a%20%C3%A9", "sent(URL + '/?\"<>`')['path']": "%22%3C%3E%60"},
     "the body of a request": {"sent(URL, [b'a', b'b'])['headers']": "'content-length': '2'"},
-    "the body of a response": {"urlopen(URL + '/cut').status": "IncompleteRead"},
+    "the body of a response": {
+        "urlopen(URL + '/cut').status": "IncompleteRead",
+        "(it := urlopen(URL)).read()[1:] == (it.seek(1 - it.tell(), 1) and it.read())": "True",
+    },
     "`reason`, `version`": {"urlopen(URL + '/old').reason": "OK", "urlopen(URL + '/old').version": "11"},
     "no `timeout`": {"timeouts_for_the_host(URL)": "[30000]"},
     "a failed request": {"is_url_error(URL + '/closed')": "True"},
