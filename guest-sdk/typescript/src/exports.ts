@@ -1,5 +1,8 @@
 // Functions that a component exports.
 
+// The bundle.mjs of early projects adds no repairs to a plugin or a program.
+import "./engine/crypto";
+
 import { beginWork, finishWork } from "./background";
 import { IS_DEFAULT_ENGINE } from "./engine/kind";
 import { reportOf, shortened, textOf } from "./text";
@@ -37,8 +40,8 @@ export function main(program: () => unknown): { run(): Promise<void> } {
 
 function fail(thrown: unknown): never {
   try {
-    // Tests under Node.js expect their errors, and a stage under QuickJS traps if it prints.
-    if (IS_DEFAULT_ENGINE && typeof thrown !== "string") console.error(shortened(reportOf(thrown)));
+    // Tests under Node.js expect their errors. A stage under QuickJS traps if it prints, and is refused for a plain `console`.
+    if (IS_DEFAULT_ENGINE && typeof thrown !== "string") globalThis.console.error(shortened(reportOf(thrown)));
   } catch {
     // The caller has to get the error even if it cannot be printed, as with a cause that has no text.
   }

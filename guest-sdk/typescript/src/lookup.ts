@@ -264,7 +264,8 @@ function termsOf({ expire, tags }: ComputedEntry): Terms {
   try {
     return { options: { expire: optionalMilliseconds(expire, "expire"), tags: checkTexts(tags, "tag") } };
   } catch (error) {
-    return { options: { expire: undefined, tags: [] }, refusal: textOf(error) };
+    // The host refuses this expiry too, and then gives the value to the other instances that wait for it.
+    return { options: { expire: 0n, tags: [] }, refusal: textOf(error) };
   }
 }
 
@@ -281,8 +282,7 @@ function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, { options, r
   const claimed = fills.flatMap((fill) => (fill.flight.vacancy === undefined ? [] : [{ fill, vacancy: fill.flight.vacancy }]));
   if (claimed.length === 0) return [];
   // The host counts what it cannot store. That includes no bytes, for a value that was refused here.
-  const bytesOf = ({ written }: Fill<T>) => (written !== undefined && refusal === undefined ? written.cbor : new Uint8Array());
-  const pairs = claimed.map(({ fill, vacancy }): [wit.Vacancy, Uint8Array] => [vacancy, bytesOf(fill)]);
+  const pairs = claimed.map(({ fill, vacancy }): [wit.Vacancy, Uint8Array] => [vacancy, fill.written?.cbor ?? new Uint8Array()]);
   const outcome = attempt(() => host.Vacancy.fill(pairs, options));
   return claimed.flatMap(({ fill }, at) => {
     const result = outcome.tag === "ok" ? outcome.val[at] : outcome;

@@ -244,7 +244,8 @@ export const CASES: Record<string, Case> = {
       const compute = (entry: object) => sleep(1).then(() => (Object.assign(entry, mistake), token));
       const warnings = await warningsOf(async () => {
         equal(await Promise.all([cache.getOrCompute(key, compute), cache.getOrCompute(key, unexpected)]), [token, token]);
-        equal(await cache.getOrComputeMany([key, stale], (keys, entry) => times(keys.length, () => compute(entry))), [token, token]);
+        // The host releases the claim of `key` in the background, so that key could get a batch of its own.
+        equal(await cache.getOrComputeMany([`other ${at}`, stale], (keys, entry) => times(keys.length, () => compute(entry))), [token, token]);
       });
       equal(warnings.map((warning) => /cannot store.*(expir|tag)/.test(warning)), [true, true]);
       equal(await cache.getOrCompute(key, () => "next"), "next");
