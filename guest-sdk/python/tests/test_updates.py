@@ -6,7 +6,7 @@ from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from ipaddress import ip_address
 from pathlib import PurePosixPath
-from typing import Any
+from typing import Any, TypedDict
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -232,3 +232,15 @@ def test_dataclass_that_the_function_expects_needs_its_type():
         with pytest.raises(EncodeError, match="`type=`"):
             cache.update("a", function, **options)
     assert not cache.exists("a")
+
+
+def test_unknown_field_stays_if_a_dictionary_has_the_plain_form_of_a_field():
+    class Priced(TypedDict):
+        price: Decimal
+        item: Item
+
+    item = {"name": "a", "size": "s"}
+    cache.set("a", {"price": "1.0", "item": item, "x": 1})
+    with pytest.warns(RuntimeWarning, match="comes back changed"):
+        cache.update("a", lambda old: old | {"price": "1.5"}, type=Priced)
+    assert cache.get("a") == {"price": "1.5", "item": item, "x": 1}

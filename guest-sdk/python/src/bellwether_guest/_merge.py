@@ -5,9 +5,11 @@ from __future__ import annotations
 import dataclasses
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
+from contextlib import suppress
 
 from ._items import Item, array_of, map_of
-from ._types import is_instance_of_record
+from ._types import Source, convert, read_fields
+from ._values import decode
 
 
 def merge(stored: Item, read: Item, result: Item) -> Item:
@@ -17,7 +19,7 @@ def merge(stored: Item, read: Item, result: Item) -> Item:
     kept, old, new = stored.parts, read.parts, result.parts
     if isinstance(kept, dict) and isinstance(old, dict) and isinstance(new, dict):
         ignored = kept.keys() - old.keys()
-        keeps_ignored = ignored and read.record and is_instance_of_record(result.source, read.record)
+        keeps_ignored = ignored and read.record and _is_instance(result, read.record)
         fields = {key: item for key, item in kept.items() if key in new or (keeps_ignored and key in ignored)}
         fields |= {key: merge(kept[key], old[key], item) if key in kept and key in old else item for key, item in new.items()}
         # A reader sees the order of a dictionary.
@@ -27,6 +29,19 @@ def merge(stored: Item, read: Item, result: Item) -> Item:
     if isinstance(kept, list) and isinstance(old, list) and isinstance(new, list) and len(kept) == len(old):
         return array_of([item if at is None else merge(kept[at], old[at], item) for item, at in zip(new, _origins(kept, old, new))])
     return result
+
+
+def _is_instance(item: Item, record: type) -> bool:
+    """A dictionary has no class to tell the members of a union apart, so its fields decide. They can have their classes or their plain form."""
+    if isinstance(item.source, dict) and item.source.keys() <= read_fields(record).keys():
+        # Any exception, because `__post_init__` can refuse a value in its own way.
+        with suppress(Exception):
+            convert(item.source, record, Source.EXACT)
+            return True
+        with suppress(Exception):
+            decode(item.data, record)
+            return True
+    return type(item.source) is record
 
 
 def _origins(kept: list[Item], old: list[Item], new: list[Item]) -> Iterator[int | None]:

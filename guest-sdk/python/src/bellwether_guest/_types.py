@@ -124,16 +124,6 @@ def read_fields(record: type) -> dict[str, Any]:
     return {name: hint for name, hint in hints.items() if name in written} | only_read
 
 
-def is_instance_of_record(value: object, record: type) -> bool:
-    """A dictionary has no class to tell the members of a union apart, so its fields decide."""
-    if isinstance(value, dict) and value.keys() <= read_fields(record).keys():
-        # Any exception, because `__post_init__` can refuse a value in its own way.
-        with suppress(Exception):
-            convert(value, record, Source.EXACT)
-            return True
-    return type(value) is record
-
-
 def _expect(value: Any, *kinds: type) -> Any:
     if not isinstance(value, kinds) or (isinstance(value, bool) and int in kinds):
         raise TypeError(f"expected {kinds[0].__name__}, found {type(value).__name__}")
