@@ -1,5 +1,6 @@
 """An update stores what its function returns, and the rest of the entry keeps its stored form."""
 
+import warnings
 from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, make_dataclass, replace
 from datetime import date, datetime, time, timedelta, timezone
@@ -244,3 +245,10 @@ def test_unknown_field_stays_if_a_dictionary_has_the_plain_form_of_a_field():
     with pytest.warns(RuntimeWarning, match="comes back changed"):
         cache.update("a", lambda old: old | {"price": "1.5"}, type=Priced)
     assert cache.get("a") == {"price": "1.5", "item": item, "x": 1}
+
+
+def test_update_does_not_warn_of_classes_that_only_an_unknown_field_needs():
+    cache.set("a", {"count": 0, "other": 1, "x": timedelta(1)})
+    with warnings.catch_warnings(record=True) as caught:
+        cache.update("a", count, type=record(int))
+    assert not caught and cache.get("a") == {"count": 1, "other": 1, "x": timedelta(1)}

@@ -62,11 +62,10 @@ class Attempt:
             return data, True
         raise EncodeError(f"the function of `update` {problem}")
 
-    def has_plain_form(self) -> bool:
-        """Whether `set` would store plain data that the type can read."""
-        with suppress(Error):
-            decode(encode(self._value), self._wanted)
-            return True
+    def differs_from_set(self) -> bool:
+        """Whether `set` would store plain data that the type reads as another value."""
+        with suppress(Error), noting() as reading:
+            return bool(losses(self._value, decode(encode(self._value), self._wanted), self._wanted, reading))
         return False
 
     def _plain_form(self) -> bytes:

@@ -59,7 +59,7 @@ class Update:
             # The host does not know beforehand what a serializer of the platform's own can store.
             may_be_exact = False
             self._commit(decide)
-        if has_sent_exact and attempt.has_plain_form():
+        if has_sent_exact and attempt.differs_from_set():
             self._warn_of_classes()
         return attempt.result
 
