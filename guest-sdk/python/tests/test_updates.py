@@ -252,3 +252,12 @@ def test_update_does_not_warn_of_classes_that_only_an_unknown_field_needs():
     with warnings.catch_warnings(record=True) as caught:
         cache.update("a", count, type=record(int))
     assert not caught and cache.get("a") == {"count": 1, "other": 1, "x": timedelta(1)}
+
+
+@pytest.mark.parametrize(
+    ("kind", "other"), [(set[int], [3, 1]), (tuple[Payment, ...], [{"a": 1, "x": 1}]), (dict[int, Payment], {1: {"a": 1, "x": 1}})]
+)
+def test_unchanged_container_in_the_exact_form_keeps_its_bytes(kind, other):
+    cache.set("a", {"count": 0, "other": other, "x": timedelta(1)})
+    cache.update("a", count, type=record(kind))
+    assert cache.get("a") == {"count": 1, "other": other, "x": timedelta(1)}

@@ -11,7 +11,7 @@ from contextlib import suppress
 from datetime import date, datetime, time, timedelta, timezone
 from typing import Any, NamedTuple
 
-from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, can_build, hidden_attributes, name_of
+from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, can_build, hidden_attributes, is_same, name_of
 from ._errors import EncodeError, Error
 from ._foreign import TYPESCRIPT
 from ._items import ARRAY, BYTES, MAP, TAG, TEXT, UNSIGNED, Item, array_of, head, map_of, parse
@@ -69,8 +69,8 @@ class _Encoder(NamedTuple):
         if kind not in SCALARS and dataclasses.is_dataclass(kind) and can_build(kind):
             return self._dataclass(value, parts, like, depth + 1, is_own)
         if self.is_exact and kind is not list and not (kind is dict and all(type(key) is str for key in value)):
-            # Such a container can hide defaults, so it never counts as unchanged.
-            return _UNLIKE_ANY if self.reading and isinstance(value, (dict, *_COLLECTIONS)) else Item(encode_exact(parts)[len(EXACT) :])
+            # Such a container is not merged, so it counts as changed if it hides a default.
+            return _UNLIKE_ANY if self.reading and not _is_as_read(parts, self.reading) else Item(encode_exact(parts)[len(EXACT) :])
         if isinstance(value, dict):
             record = self.reading.record_of(value) if self.reading else None
             return map_of(self._entries(parts, None, like, depth + 1, is_own))._replace(source=value, record=record)
@@ -124,6 +124,17 @@ class _Encoder(NamedTuple):
             data, encoder = keys[key], self._replace(is_typed=False) if key in untyped else self
             items[data] = encoder.item(part, likes.get(data, first), depth, is_own=is_own and data in likes)
         return items
+
+
+def _is_as_read(value: Any, reading: Reading) -> bool:
+    """Whether no default and no `__post_init__` has changed a part of it."""
+    parts = reading.as_read(value)
+    if dataclasses.is_dataclass(value):
+        if parts is value:
+            return False
+        value, parts = attributes(value), dict(sorted(parts.items()))
+    inner = [*value, *value.values()] if isinstance(value, dict) else value if isinstance(value, _COLLECTIONS) else ()
+    return (parts is value or is_same(parts, value)) and all(_is_as_read(part, reading) for part in inner)
 
 
 @functools.cache
