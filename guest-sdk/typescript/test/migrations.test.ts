@@ -135,3 +135,21 @@ for (const [name, [old, parse, change, expected]] of Object.entries(STORED)) {
     assert.deepEqual(await raw.get("key"), expected);
   });
 }
+
+const TIME = { secs_since_epoch: 1_700_000_000, nanos_since_epoch: 123_456_789 };
+const CONVERSIONS: Record<string, [unknown, typeof same]> = {
+  "a SystemTime of Rust": [TIME, (it) => (it instanceof Date ? it : new Date(it.secs_since_epoch * 1000 + it.nanos_since_epoch / 1e6))],
+  "a Duration of Rust": [{ secs: 90, nanos: 5 }, (it) => it.secs ?? it],
+  "a Duration of Rust in milliseconds": [{ secs: 90, nanos: 0 }, (it) => (typeof it === "number" ? it : it.secs * 1000)],
+  "a list of bytes": [[1, 2, 3], (it) => Uint8Array.from(it)],
+  "a padded number": ["007", Number],
+  "a date of HTTP": ["Wed, 01 Jan 2020 00:00:00 GMT", (it) => new Date(it)],
+};
+
+for (const [name, [field, convert]] of Object.entries(CONVERSIONS)) {
+  test(`update keeps the stored form of ${name} that \`parse\` converts`, async () => {
+    await raw.set("key", { n: 1, field });
+    await new Cache("values", { parse: ({ n, field }) => ({ n, field: convert(field) }) }).update("key", count);
+    assert.deepEqual(await raw.get("key"), { n: 2, field });
+  });
+}

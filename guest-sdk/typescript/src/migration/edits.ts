@@ -1,7 +1,7 @@
 // What `parse` has changed in a stored value. A `set` would store that, so an update does too.
 
 import { isSameData } from "../comparison";
-import { type Copy, type Parse, fieldsOf, itemsOf, meaningOf } from "./data";
+import { type Copy, type Parse, fieldsOf, isRecord, itemsOf, meaningOf } from "./data";
 import { type Field, ignoredAmong } from "./ignored";
 import { originsOf } from "./origins";
 import { replacedVariants } from "./variants";
@@ -54,6 +54,13 @@ function compare(stored: unknown, parsed: unknown, keeps: Keeps): Edits | undefi
 /** Whether only the type differs. Any other conversion, such as of "today" to a date, may have another result tomorrow. */
 function isRespelled(stored: unknown, parsed: unknown): boolean {
   if (typeof stored === "string" && typeof parsed === "string") return false;
+  if (Array.isArray(stored)) return parsed instanceof Uint8Array && isSameData(stored, [...parsed]);
+  if (typeof parsed === "number" || parsed instanceof Date) {
+    const number = Number(parsed);
+    // The `Duration` and the `SystemTime` of Rust, as seconds or milliseconds.
+    if (isRecord(stored)) return [number, number / 1000].some((seconds) => Math.abs(seconds - Number(stored.secs ?? stored.secs_since_epoch)) <= 1);
+    if (typeof stored === "string" && stored !== "" && number === (parsed instanceof Date ? Date.parse(stored) : Number(stored))) return true;
+  }
   const [old, meaning] = [meaningOf(stored), meaningOf(parsed)];
   const isInSeconds = parsed instanceof Date && Math.abs(Number(old) * 1000 - parsed.getTime()) < 1;
   return old !== "" && (old === meaning || isInSeconds);
