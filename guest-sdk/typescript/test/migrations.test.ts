@@ -112,6 +112,18 @@ const STORED: Record<string, [unknown, CacheOptions["parse"], typeof same, unkno
   "passes nothing to a variant with more fields": [{ kind: "cash", x: 1 }, payment, () => ({ kind: "card", digits: 1 }), { kind: "card", digits: 1 }],
   "passes nothing to a variant without a tag": [{ a: 1, x: 1 }, ({ a, b }) => (a ? { a } : { b }), () => ({ b: 1 }), { b: 1 }],
   "knows items by a renamed text": [[{ a: "P", x: 1 }, { a: "Q", x: 2 }], each(({ a, b = a }) => ({ b })), same, [{ b: "P", x: 1 }, { b: "Q", x: 2 }]],
+  "knows items by their id if an ignored text equals a default": [
+    [{ id: 1, unit: "g", x: "kg" }, { id: 2, x: "t" }],
+    each(({ id, unit = "kg" }) => ({ id, unit })),
+    same,
+    [{ id: 1, unit: "g", x: "kg" }, { id: 2, unit: "kg", x: "t" }],
+  ],
+  "knows filtered items if an ignored text names another item": [
+    [{ name: "al", boss: "bo" }, { name: "bo" }, { name: "cy" }],
+    (list) => list.slice(0, 2).map(({ name }) => ({ name })),
+    same,
+    [{ name: "al", boss: "bo" }, { name: "bo" }],
+  ],
   "does not guess where items came from": [
     [{ old: 2, x: 2 }, { old: 1, x: 1 }],
     (list) => list.map(({ old, n = old * 10 }) => ({ n })).sort((a, b) => a.n - b.n),

@@ -11,11 +11,14 @@ export function originsOf(stored: unknown[], parsed: unknown[]): (number | undef
   // Leaves have no fields to mix up.
   if (!stored.some((item) => fieldsOf(item) ?? itemsOf(item))) return parsed.map((_, at) => (stored.length === parsed.length ? at : undefined));
   const [old, now] = [stored.map((item) => traitsOf(item)), parsed.map((item) => traitsOf(item))];
-  const paths = unchangedPaths(old, now);
-  const [sources, origins] = [groupsOf(old, paths), parsed.map((): number | undefined => undefined)];
-  for (const [id, group] of groupsOf(now, paths)) {
-    const [from, [first, ...others]] = [sources.get(id), group.map((at) => parsed[at])];
-    if (from?.length === group.length && others.every((item) => isSameData(first, item))) group.forEach((at, rank) => (origins[at] = from[rank]));
+  const origins = parsed.map((): number | undefined => undefined);
+  for (const paths of identifyingPaths(old, now)) {
+    const [sources, taken] = [groupsOf(old, paths), new Set(origins)];
+    for (const [id, group] of groupsOf(now, paths)) {
+      const [from, [first, ...others]] = [sources.get(id)?.filter((at) => !taken.has(at)), group.map((at) => parsed[at])];
+      if (from?.length === group.length && others.every((item) => isSameData(first, item))) group.forEach((at, rank) => (origins[at] ??= from[rank]));
+    }
+    if (!origins.includes(undefined)) break;
   }
   return origins;
 }
@@ -29,8 +32,8 @@ function traitsOf(value: unknown, path = "", traits: Traits = new Map()): Traits
   return traits;
 }
 
-/** The paths at which `parse` has neither made up nor removed a leaf. */
-function unchangedPaths(stored: Traits[], parsed: Traits[]): Set<string> {
+/** Sets of paths at which `parse` has neither made up nor removed a leaf, with the best one first. */
+function* identifyingPaths(stored: Traits[], parsed: Traits[]): Generator<Set<string>> {
   const spare = new Map<string, Map<string, number>>();
   for (const [path, leaf] of parsed.flatMap((traits) => [...traits])) {
     const counts = spare.get(path) ?? new Map<string, number>();
@@ -47,7 +50,11 @@ function unchangedPaths(stored: Traits[], parsed: Traits[]): Set<string> {
   const paths = [...spare].flatMap(([path, counts]) => (fits([...counts.values()]) ? [path] : []));
   // Changed numbers can fit by chance, so only texts count beside an id.
   const id = paths.find((path) => /^\.(.*[._])?id$/i.test(path) && isId(path, stored) && isId(path, parsed));
-  return new Set(paths.filter((path) => id === undefined || path === id || path.startsWith("=")));
+  yield new Set(paths.filter((path) => id === undefined || path === id || path.startsWith("=")));
+  // The text of an ignored field can fit by chance too. With an id or a name, the fields in their own places are enough.
+  const fields = paths.filter((path) => !path.startsWith("="));
+  const isName = (path: string) => isId(path, parsed) && parsed.every((traits) => Number.isNaN(Number(traits.get(path))));
+  if (id !== undefined || fields.some(isName)) yield new Set(fields);
 }
 
 function isId(path: string, items: Traits[]): boolean {
