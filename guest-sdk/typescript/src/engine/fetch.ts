@@ -34,7 +34,7 @@ function optionsOf(request: Request | undefined, given: RequestInit): Options {
   if (!METHOD.test(method)) throw new TypeError(`${JSON.stringify(method)} is no method of HTTP: give one such as "POST"`);
   // Some servers refuse these methods without `content-length: 0`.
   const body = given.body ?? (request && unusedBodyOf(request)) ?? (/^(POST|PUT|PATCH)$/i.test(method) ? new Uint8Array() : undefined);
-  return { method, signal, body, headers: headersFor(body, given.headers ?? request?.headers) };
+  return { method, signal, body, headers: headersFor(body, given.headers ?? request?.headers, body === given.body ? undefined : request) };
 }
 
 function sendOnce(original: Fetch, url: URL, init: Options): Promise<Response> {

@@ -19,10 +19,14 @@ export function isForm(body: unknown): body is FormData | URLSearchParams {
   return body instanceof FormData || body instanceof URLSearchParams;
 }
 
-/** A copy of the headers. The engine puts `content-length` among them, which is wrong for another body. Without it, the engine counts again. */
-export function headersFor(body: BodyInit | null | undefined, given: HeadersInit | undefined): Headers {
-  const headers = new Headers(given ?? {});
+/**
+ * A copy of the headers. The engine puts `content-length` among them, which is wrong for another body. Without it, the engine counts again.
+ * It cannot count a stream, so the length comes from `owner`, the request whose body this is.
+ */
+export function headersFor(body: BodyInit | null | undefined, given: HeadersInit | undefined, owner?: Request): Headers {
+  const [headers, length] = [new Headers(given ?? {}), owner?.headers.get("content-length")];
   if (!(body instanceof ReadableStream)) headers.delete("content-length");
+  else if (length) headers.set("content-length", length);
   return headers;
 }
 
@@ -32,7 +36,8 @@ function createRequest(create: (...args: unknown[]) => Request, input: RequestIn
   const { method, headers: given = base?.headers, signal, body: own } = init ?? {};
   // The engine's own pipe would trap, see `streams.ts`.
   const body = own ?? (base && unusedBodyOf(base)?.pipeThrough(new TransformStream()));
-  const headers = body !== undefined && given instanceof Headers ? headersFor(body, given) : given;
+  const owner = body === own ? undefined : base;
+  const headers = body !== undefined && (owner || given instanceof Headers) ? headersFor(body, given, owner) : given;
   const make = (body: unknown) => create(input, { method, headers, signal, body });
   return isForm(body) ? withForm(body, headers, make) : make(body);
 }

@@ -63,7 +63,7 @@ export const FETCH_CALLS: Calls = {
       (headers) => seen(`${server}/seen`, { headers }),
     ),
   "fetch sends a Request"({ server, pause }) {
-    const [a, b, c, d, e] = Array.from({ length: 5 }, () => new Request(`${server}/seen`, posting("first", { headers: { "x-a": "1" } })));
+    const [a, b, c, d, e, f, g] = Array.from({ length: 7 }, () => new Request(`${server}/seen`, posting("first", { headers: { "x-a": "1" } })));
     pause();
     return outcomes(
       () => seen(a.clone()),
@@ -74,6 +74,8 @@ export const FETCH_CALLS: Calls = {
       () => seen(new Request(c, { body: "2" })),
       () => seen(d, { method: "PUT" }),
       () => seen(e.url, posting("another", { headers: e.headers })),
+      () => seen(f, { headers: { "x-b": "2" } }),
+      () => seen(new Request(g, { headers: { "x-b": "2" } })),
     );
   },
   "fetch sends a Request with a form"({ server }) {
