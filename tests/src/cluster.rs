@@ -1,21 +1,29 @@
-//! A Redis Cluster: three primaries with two replicas each.
+//! A Redis Cluster: three primaries, with two replicas each or without any.
+
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use redis::Value;
 
+use crate::failovers::{Failovers, NEVER_DOWN};
 use crate::server::{BUS, Server, ServerOptions};
 use crate::wait::{until, until_settled};
 
 const SLOTS: u16 = 16384;
 const PRIMARIES: usize = 3;
 
-/// The number of nodes in a cluster.
+/// The pause between two rounds of [`Cluster::gossip`] during a wait.
+const GOSSIP_PAUSE: Duration = Duration::from_secs(1);
+
+/// The number of nodes in a cluster with replicas.
 pub const NODES: usize = 3 * PRIMARIES;
 
-/// A cluster of three primaries with two replicas each.
+/// A cluster of three primaries, with two replicas each or without any.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Server>,
+    nodes_per_shard: usize,
+    failovers: Failovers,
 }
 
 /// The slots of a primary, and the ports of the primary and its replicas.
@@ -26,7 +34,7 @@ struct Shard {
 }
 
 impl Cluster {
-    /// Starts nine nodes, and waits until they form a cluster.
+    /// Starts nine nodes, and waits until they form a cluster. It has only [manual](Failovers::Manual) failovers.
     ///
     /// # Errors
     /// If redis-server is not installed, or the nodes do not form a cluster in time.
@@ -34,14 +42,20 @@ impl Cluster {
         Self::start_with(&ServerOptions::default())
     }
 
-    /// Starts a cluster for many tests. It has no failovers, because a starved primary looks dead on a busy machine.
+    /// Starts nine nodes that notice dead nodes, and replace a dead primary.
     ///
     /// # Errors
     /// As [`Cluster::start`].
-    pub fn start_shared() -> Result<Self> {
-        let cluster = Self::start()?;
-        cluster.forbid_failovers()?;
-        Ok(cluster)
+    pub fn start_with_failovers() -> Result<Self> {
+        Self::start_each(vec![ServerOptions::default(); NODES], Failovers::Automatic)
+    }
+
+    /// Starts only the three primaries, which costs much less.
+    ///
+    /// # Errors
+    /// As [`Cluster::start`].
+    pub fn start_without_replicas() -> Result<Self> {
+        Self::start_each(vec![ServerOptions::default(); PRIMARIES], Failovers::Manual)
     }
 
     /// Starts a cluster with additional configuration for each node.
@@ -49,17 +63,17 @@ impl Cluster {
     /// # Errors
     /// If redis-server is not installed, or the nodes do not form a cluster in time.
     pub fn start_with(options: &ServerOptions) -> Result<Self> {
-        Self::start_each(vec![options.clone(); NODES])
+        Self::start_each(vec![options.clone(); NODES], Failovers::Manual)
     }
 
     /// Starts a cluster with different configuration for each node. The first three become primaries.
     ///
     /// # Errors
     /// If redis-server is not installed, or the nodes do not form a cluster in time.
-    pub fn start_each(options: Vec<ServerOptions>) -> Result<Self> {
-        ensure!(options.len() == NODES, "a cluster has {NODES} nodes");
-        let nodes = options.into_iter().map(start_node).collect::<Result<Vec<_>>>()?;
-        let cluster = Self { nodes };
+    pub fn start_each(options: Vec<ServerOptions>, failovers: Failovers) -> Result<Self> {
+        ensure!(matches!(options.len(), PRIMARIES | NODES), "a cluster has {PRIMARIES} or {NODES} nodes");
+        let nodes = options.into_iter().map(|options| start_node(options, failovers)).collect::<Result<Vec<_>>>()?;
+        let cluster = Self { nodes_per_shard: nodes.len() / PRIMARIES, nodes, failovers };
         // The slots come first, so that the nodes learn of them when they meet.
         cluster.share_slots()?;
         cluster.introduce()?;
@@ -73,12 +87,12 @@ impl Cluster {
     /// # Errors
     /// If the node does not join in time.
     pub fn join(&mut self) -> Result<()> {
-        let node = start_node(ServerOptions::default())?;
+        let node = start_node(ServerOptions::default(), self.failovers)?;
         let epoch = self.nodes.len() + 1;
         node.command::<()>(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()])?;
         self.nodes.push(node);
         self.meet()?;
-        until_settled("the new node to join the cluster", || {
+        self.until_known("the new node to join the cluster", || {
             let state: String = self.nodes.last().context("no node")?.command(&["CLUSTER", "INFO"])?;
             Ok(state.contains("cluster_state:ok").then_some(()))
         })
@@ -126,12 +140,14 @@ impl Cluster {
         shard.ports.iter().skip(1).map(|port| self.node(*port)).collect()
     }
 
-    /// Keeps replicas from replacing a primary that is silent or starved, which they otherwise do after a second.
+    /// Makes each node tell all others its role, slots and address. Without automatic failovers, a node pings only one other
+    /// node in a second.
     ///
     /// # Errors
-    /// If a node refuses.
-    pub fn forbid_failovers(&self) -> Result<()> {
-        self.nodes.iter().try_for_each(|node| node.command(&["CONFIG", "SET", "cluster-node-timeout", "600000"]))
+    /// If a node is dead or paused.
+    pub fn gossip(&self) -> Result<()> {
+        // Nodes that meet again exchange what a ping would.
+        self.meet_if(|one, other| one != other)
     }
 
     /// Promotes a replica of a key's primary without a vote, whatever data it has missed, and waits until all nodes know.
@@ -148,8 +164,9 @@ impl Cluster {
     /// Kills the primary of a key, and waits until a replica has replaced it.
     ///
     /// # Errors
-    /// If no replica does so in time.
+    /// If the cluster has no automatic failovers, or no replica takes over in time.
     pub fn kill_primary_of(&mut self, key: &str) -> Result<()> {
+        ensure!(self.failovers == Failovers::Automatic, "no replica would take over: use `Cluster::start_with_failovers`");
         let (slot, old) = (self.slot(key)?, self.primary_of(key)?.announced());
         for node in self.nodes.iter_mut().filter(|node| node.announced() == old) {
             node.kill();
@@ -251,8 +268,13 @@ impl Cluster {
 
     fn meet(&self) -> Result<()> {
         // Every pair is introduced, because gossip takes several rounds to reach all nodes.
+        self.meet_if(|one, other| one > other)
+    }
+
+    /// Makes the chosen pairs of indices meet, and waits until their handshakes have ended.
+    fn meet_if(&self, chosen: fn(usize, usize) -> bool) -> Result<()> {
         for (index, node) in self.nodes.iter().enumerate() {
-            for port in self.nodes.iter().take(index).map(Server::announced) {
+            for (_, port) in self.nodes.iter().map(Server::announced).enumerate().filter(|(other, _)| chosen(index, *other)) {
                 node.command::<()>(&["CLUSTER", "MEET", "127.0.0.1", &port.to_string(), &(port + BUS).to_string()])?;
             }
         }
@@ -264,6 +286,18 @@ impl Cluster {
                 }
             }
             Ok(Some(()))
+        })
+    }
+
+    /// Waits for something that the nodes learn from each other.
+    fn until_known(&self, what: &str, mut question: impl FnMut() -> Result<Option<()>>) -> Result<()> {
+        let mut last_gossip = Instant::now();
+        until_settled(what, || {
+            if self.failovers == Failovers::Manual && last_gossip.elapsed() >= GOSSIP_PAUSE {
+                self.gossip()?;
+                last_gossip = Instant::now();
+            }
+            question()
         })
     }
 
@@ -286,16 +320,16 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every node knows two replicas of each primary, and all of them follow.
+    /// Waits until every node knows the replicas of each primary, and all of them follow.
     ///
     /// # Errors
     /// If that takes too long.
     pub fn wait_until_whole(&self) -> Result<()> {
         let mut amiss = String::new();
-        until_settled("the cluster to be complete", || {
+        self.until_known("the cluster to be complete", || {
             for node in &self.nodes {
                 let state: String = node.command(&["CLUSTER", "INFO"])?;
-                let full = |shard: &Shard| shard.ports.len() == 3;
+                let full = |shard: &Shard| shard.ports.len() == self.nodes_per_shard;
                 let whole = shards(node).is_ok_and(|shards| !shards.is_empty() && shards.iter().all(full));
                 let replication: String = node.command(&["INFO", "replication"])?;
                 if !state.contains("cluster_state:ok") || !whole || replication.contains("master_link_status:down") {
@@ -310,7 +344,7 @@ impl Cluster {
     }
 
     fn wait_for_another(&self, slot: u16, old: u16) -> Result<()> {
-        until("another primary", || {
+        until_settled("another primary", || {
             for node in self.nodes.iter().filter(|node| node.runs()) {
                 let state: String = node.command(&["CLUSTER", "INFO"])?;
                 let mut shards = shards(node)?.into_iter();
@@ -392,8 +426,12 @@ impl Move<'_> {
     }
 }
 
-fn start_node(options: ServerOptions) -> Result<Server> {
-    let options = options.with(&["cluster-enabled", "yes"]).with(&["cluster-node-timeout", "1000"]);
+fn start_node(options: ServerOptions, failovers: Failovers) -> Result<Server> {
+    let node_timeout = match failovers {
+        Failovers::Manual => NEVER_DOWN,
+        Failovers::Automatic => "1000",
+    };
+    let options = options.with(&["cluster-enabled", "yes"]).with(&["cluster-node-timeout", node_timeout]);
     // A primary that was just replaced seems to have no replica for a moment. Without this option it gets one of another primary
     // for good.
     let options = options.with(&["cluster-migration-barrier", "100"]);

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::failovers::{Failovers, NEVER_DOWN};
 use crate::server::{Server, ServerOptions};
 use crate::wait::{until, until_settled};
 
@@ -21,15 +22,25 @@ pub const SENTINELS: usize = 3;
 pub struct Sentinel {
     servers: Vec<Server>,
     sentinels: Vec<Server>,
+    failovers: Failovers,
 }
 
 impl Sentinel {
-    /// Starts all servers, and waits until the Sentinels know each other and the replicas.
+    /// Starts all servers, and waits until the Sentinels know each other and the replicas. They have only
+    /// [manual](Failovers::Manual) failovers.
     ///
     /// # Errors
     /// If redis-server is not installed, or the servers do not find each other in time.
     pub fn start() -> Result<Self> {
-        Self::start_each(vec![ServerOptions::default(); SERVERS], &ServerOptions::default())
+        Self::start_each(vec![ServerOptions::default(); SERVERS], &ServerOptions::default(), Failovers::Manual)
+    }
+
+    /// Starts servers whose Sentinels notice dead servers, and replace a dead primary.
+    ///
+    /// # Errors
+    /// As [`Sentinel::start`].
+    pub fn start_with_failovers() -> Result<Self> {
+        Self::start_each(vec![ServerOptions::default(); SERVERS], &ServerOptions::default(), Failovers::Automatic)
     }
 
     /// Starts them with different configuration for each server, of which the first is the primary, and for the Sentinels. The
@@ -37,7 +48,7 @@ impl Sentinel {
     ///
     /// # Errors
     /// If redis-server is not installed, or the servers do not find each other in time.
-    pub fn start_each(options: Vec<ServerOptions>, watching: &ServerOptions) -> Result<Self> {
+    pub fn start_each(options: Vec<ServerOptions>, watching: &ServerOptions, failovers: Failovers) -> Result<Self> {
         ensure!(options.len() == SERVERS, "there are {SERVERS} servers");
         let mut servers: Vec<Server> = Vec::new();
         for options in options {
@@ -48,16 +59,21 @@ impl Sentinel {
         // A Sentinel asks the primary for its replicas at the start, and then only every 10 s.
         until("the replicas to connect", || Ok((primary.info("connected_slaves")? == 2).then_some(())))?;
         let port = primary.announced().to_string();
-        let mut options = ServerOptions::default()
-            .with(&["sentinel", "monitor", SERVICE, "127.0.0.1", &port, "2"])
+        let (down_after, failover_timeout) = match failovers {
+            // Nobody would repeat a manual failover that has run out of time.
+            Failovers::Manual => (NEVER_DOWN, "30000"),
             // Sentinels connect to a new primary within a second. With a shorter time, they often replace a primary that has just
             // been promoted, because they consider it down before their first attempt to connect.
-            .with(&["sentinel", "down-after-milliseconds", SERVICE, "1500"])
-            .with(&["sentinel", "failover-timeout", SERVICE, "2000"]);
+            Failovers::Automatic => ("1500", "2000"),
+        };
+        let mut options = ServerOptions::default()
+            .with(&["sentinel", "monitor", SERVICE, "127.0.0.1", &port, "2"])
+            .with(&["sentinel", "down-after-milliseconds", SERVICE, down_after])
+            .with(&["sentinel", "failover-timeout", SERVICE, failover_timeout]);
         options.config.extend(watching.config.iter().cloned());
         let options = ServerOptions { config: options.config, ..watching.clone() };
         let sentinels = (0..SENTINELS).map(|_| Server::start_in(Some("--sentinel"), options.clone())).collect::<Result<_>>()?;
-        let set = Self { servers, sentinels };
+        let set = Self { servers, sentinels, failovers };
         until_settled("the Sentinels to know each other and the replicas", || {
             for sentinel in &set.sentinels {
                 let known: HashMap<String, String> = sentinel.command(&["SENTINEL", "MASTER", SERVICE])?;
@@ -109,8 +125,9 @@ impl Sentinel {
     /// Kills the primary, and waits until the Sentinels have promoted a replica.
     ///
     /// # Errors
-    /// If they do not do so in time.
+    /// If they have no automatic failovers, or promote none in time.
     pub fn kill_primary(&mut self) -> Result<()> {
+        ensure!(self.failovers == Failovers::Automatic, "no replica would take over: use `Sentinel::start_with_failovers`");
         let port = self.primary_port()?;
         for server in self.servers.iter_mut().filter(|server| server.announced() == port) {
             server.kill();

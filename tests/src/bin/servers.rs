@@ -11,12 +11,12 @@ fn main() -> Result<()> {
             serve(&server.url(), &format!("redis-cli -p {}", server.port()))
         }
         Some("sentinel") => {
-            let set = Sentinel::start()?;
+            let set = Sentinel::start_with_failovers()?;
             let port = set.primary()?.port();
             serve(&set.url(), &format!("redis-cli -p {port}"))
         }
         Some("cluster") => {
-            let cluster = Cluster::start()?;
+            let cluster = Cluster::start_with_failovers()?;
             let port = cluster.nodes().first().map_or(0, Server::port);
             serve(&cluster.url(), &format!("redis-cli -c -p {port}"))
         }

@@ -54,7 +54,6 @@ async fn backlog_of_tasks_on_one_thread_is_stored() -> Result<()> {
 async fn backlog_with_tags_is_stored_on_a_cluster() -> Result<()> {
     let _alone = ONE_AT_A_TIME.lock().await;
     let cluster = spawn_blocking(Cluster::start).await??;
-    cluster.forbid_failovers()?;
     miss_in_tasks(&open(&cluster.url()).await?.with_tags(["all"])?).await
 }
 

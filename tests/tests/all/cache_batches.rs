@@ -200,7 +200,7 @@ async fn batch_fill_concerns_each_entry_alone_and_wakes_its_waiters() -> Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn computed_value_is_announced_in_a_cluster_only_if_a_caller_waits() -> Result<()> {
-    let cluster = spawn_blocking(Cluster::start).await??;
+    let cluster = spawn_blocking(Cluster::start_without_replicas).await??;
     let (one, other) =
         (process(&cluster.url()).await?.cache("pages").open()?, process(&cluster.url()).await?.cache("pages").open()?);
     let server = cluster.primary_of(&one.entry_key("key").await?)?;

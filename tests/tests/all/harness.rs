@@ -1,8 +1,9 @@
 //! The harness itself, where a fault would make other tests fail now and then.
 
 use std::process::Command;
+use std::time::Duration;
 
-use bellwether_tests::Server;
+use bellwether_tests::{Cluster, Sentinel, Server};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Counts its runs, and answers after half a second.
@@ -20,4 +21,19 @@ async fn command_runs_once_although_a_signal_interrupts_its_wait() {
     let runs: u32 = server.command(&["EVAL", SLOW_COUNT, "1", "runs"]).unwrap();
     child.wait().unwrap();
     assert_eq!(runs, 1);
+}
+
+#[test]
+fn silent_primary_is_not_suspected_unless_a_test_asks_for_failovers() {
+    let (mut cluster, mut set) = (Cluster::start_without_replicas().unwrap(), Sentinel::start().unwrap());
+    cluster.nodes()[1].pause().unwrap();
+    set.primary().unwrap().pause().unwrap();
+    std::thread::sleep(Duration::from_secs(4));
+    let nodes: String = cluster.nodes()[0].command(&["CLUSTER", "NODES"]).unwrap();
+    assert!(!nodes.contains("fail"), "{nodes}");
+    let primary: String = set.sentinels()[0].command(&["INFO", "sentinel"]).unwrap();
+    assert!(primary.contains(&format!("status=ok,address=127.0.0.1:{}", set.servers()[0].port())), "{primary}");
+    for refusal in [cluster.kill_primary_of("key"), set.kill_primary()] {
+        assert!(refusal.unwrap_err().to_string().contains("start_with_failovers"));
+    }
 }

@@ -137,7 +137,7 @@ async fn documented_rights_suffice_on_a_cluster_with_a_quorum() {
 
 #[tokio::test]
 async fn scan_works_without_the_right_to_ask_for_moving_slots() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let rule = rule(&cluster.nodes()[0]);
     let words: Vec<_> = rule.iter().map(String::as_str).filter(|word| *word != "+cluster|nodes").collect();
     assert_eq!(words.len() + 1, rule.len());

@@ -24,13 +24,17 @@ pub(super) fn move_slot(
     // Before Redis 8, a replica knows nothing of a migration. If it took over on a busy machine, the moved keys were lost.
     let cluster = servers.cluster()?;
     let [_, node_timeout]: [String; 2] = cluster.primary_of(lock)?.command(&["CONFIG", "GET", "cluster-node-timeout"])?;
-    cluster.forbid_failovers()?;
+    set_node_timeout(cluster, "600000")?;
     cluster.wait_until_whole()?;
     log.detect_failovers(servers);
     migrate(servers.cluster()?, lock, pace, end.min(Instant::now() + time))?;
     // The slot has another primary, which has a new epoch. That is no failover, and excuses nothing.
     log.accept_primaries(servers);
-    servers.cluster()?.nodes().iter().try_for_each(|node| node.command(&["CONFIG", "SET", "cluster-node-timeout", &node_timeout]))
+    set_node_timeout(servers.cluster()?, &node_timeout)
+}
+
+fn set_node_timeout(cluster: &Cluster, millis: &str) -> Result<()> {
+    cluster.nodes().iter().try_for_each(|node| node.command(&["CONFIG", "SET", "cluster-node-timeout", millis]))
 }
 
 fn migrate(cluster: &Cluster, lock: &str, pace: Pace, end: Instant) -> Result<()> {

@@ -38,7 +38,6 @@ impl Stores {
         let primary = Server::start_with(ServerOptions::default().with(&["repl-diskless-sync-delay", "0"]))?;
         let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() })?;
         let (scanned, cluster) = (Server::start()?, Cluster::start()?);
-        cluster.forbid_failovers()?;
         cluster.begin_move(MOVING)?;
         redis::pipe().set("replicated", "").cmd("WAIT").arg(1).arg(0).exec(&mut primary.connection()?)?;
         Ok(Self {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use bellwether_tests::process::free_port;
 use bellwether_tests::wait::PATIENCE;
-use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions, cluster, sentinel, until};
+use bellwether_tests::{Cluster, Failovers, Sentinel, Server, ServerOptions, cluster, sentinel, until};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -123,11 +123,11 @@ impl Servers {
                 // Sentinels notice a failed primary as soon as possible. They may then also replace a server that has
                 // just taken over, which is one more fault.
                 let sentinel_options = sentinel_options.with(&["sentinel", "down-after-milliseconds", sentinel::SERVICE, "500"]);
-                ServerSet::Sentinel(Sentinel::start_each(options, &sentinel_options)?)
+                ServerSet::Sentinel(Sentinel::start_each(options, &sentinel_options, Failovers::Automatic)?)
             }
             (Topology::Cluster, Some(last)) => {
                 options.push(last);
-                ServerSet::Cluster(Cluster::start_each(options)?)
+                ServerSet::Cluster(Cluster::start_each(options, Failovers::Automatic)?)
             }
             (Topology::Managed, Some(last)) => {
                 options.push(last);
@@ -150,24 +150,11 @@ impl Servers {
     /// # Errors
     /// If redis-server is not installed, or the servers do not find each other in time.
     pub fn start_without_faults(topology: Topology) -> Result<Self> {
-        const DOWN_AFTER_MS: &str = "60000";
         let set = match topology {
             Topology::Single => ServerSet::Single(Box::new(Server::start()?)),
             Topology::Managed => ServerSet::Managed(Box::new(Managed::start(vec![ServerOptions::default(); managed::SERVERS])?)),
-            Topology::Sentinel => {
-                let patient =
-                    ServerOptions::default().with(&["sentinel", "down-after-milliseconds", sentinel::SERVICE, DOWN_AFTER_MS]);
-                ServerSet::Sentinel(Sentinel::start_each(vec![ServerOptions::default(); sentinel::SERVERS], &patient)?)
-            }
-            Topology::Cluster => {
-                // Nodes find each other sooner with the short timeout that they start with.
-                let mut cluster = Cluster::start()?;
-                for node in cluster.nodes() {
-                    node.command::<()>(&["CONFIG", "SET", "cluster-node-timeout", DOWN_AFTER_MS])?;
-                }
-                cluster.revive()?;
-                ServerSet::Cluster(cluster)
-            }
+            Topology::Sentinel => ServerSet::Sentinel(Sentinel::start()?),
+            Topology::Cluster => ServerSet::Cluster(Cluster::start()?),
         };
         Ok(Self { url: set.url(), set, network: Network::new() })
     }

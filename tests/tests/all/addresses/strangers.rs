@@ -6,7 +6,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stranger_at_the_address_of_a_node_is_not_used() {
-    let mut cluster = Cluster::start().unwrap();
+    let mut cluster = Cluster::start_with_failovers().unwrap();
     let quiet = [Locks::new(open(&cluster.url()).await), Locks::new(open(&cluster.url()).await)];
     for locks in &quiet {
         locks.lock("job").acquire().await.unwrap().release().await.unwrap();

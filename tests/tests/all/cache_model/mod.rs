@@ -47,7 +47,7 @@ fn sentinel_store_matches_the_model() {
 
 #[test]
 fn cluster_matches_the_model() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     matches_model(&cluster.url(), &cluster.primaries().unwrap(), Builder::new_multi_thread().worker_threads(2).enable_all(), 45);
 }
 

@@ -45,7 +45,6 @@ async fn silent_connection_ends_copies_until_there_is_another() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_node_does_not_hide_changes_on_other_nodes() {
     let cluster = Cluster::start().unwrap();
-    cluster.forbid_failovers().unwrap();
     // The response timeout is longer than this test, so the silent node never causes an error.
     let store = StoreBuilder::new(cluster.url()).response_timeout(3 * SOON).open().await.unwrap();
     let here = cached(store, OLD, CacheSettings::default().near(true));
@@ -76,8 +75,7 @@ async fn silent_node_does_not_hide_changes_on_other_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_node_stops_copying_even_when_another_reports_a_flush() {
-    let cluster = Cluster::start().unwrap();
-    cluster.forbid_failovers().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let (here, there) = near_and_plain(&cluster.url()).await;
     there.set("a", &1, None).await.unwrap();
     wait_for_copy(&here, "a", &cluster.primaries().unwrap()).await;

@@ -142,7 +142,7 @@ async fn cluster_node_that_does_not_know_its_successor_ends_all_copies() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_its_first_slot_sends_invalidations_from_its_first_key_on() {
-    let mut cluster = Cluster::start().unwrap();
+    let mut cluster = Cluster::start_without_replicas().unwrap();
     cluster.join().unwrap();
     let nodes: Vec<_> = cluster.nodes().iter().collect();
     let (here, there) = near_and_plain(&cluster.url()).await;
@@ -161,7 +161,7 @@ async fn node_with_its_first_slot_sends_invalidations_from_its_first_key_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_cluster_node_sends_invalidations() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let (here, there) = near_and_plain(&cluster.url()).await;
     let keys: Vec<_> = (0..30).map(|number| format!("key-{number}")).collect();
     for round in 0..3 {

@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 use std::sync::{Mutex, Once};
 
+use bellwether_tests::Failovers;
+
 use super::*;
 
 /// A primary, its replica, and an address that leads to the current primary. They have enough entries for many pages of a scan.
@@ -111,7 +113,7 @@ fn left_in(cluster: &Cluster) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scan_continues_after_a_cluster_node_has_died() {
-    let cluster = Mutex::new(Cluster::start().unwrap());
+    let cluster = Mutex::new(Cluster::start_with_failovers().unwrap());
     let url = cluster.lock().unwrap().url();
     let store = store_with_long_timeout(&url).await;
     let fail_over = || {
@@ -126,7 +128,9 @@ async fn scan_continues_after_a_cluster_node_has_died() {
 async fn scan_does_not_continue_on_an_emptied_former_primary() {
     // The former primary cannot replicate the data of the new one.
     let options = vec![ServerOptions::default().with(&["masterauth", "wrong"]); 3].into_iter();
-    let cluster = Mutex::new(Cluster::start_each(options.chain(vec![ServerOptions::default(); 6]).collect()).unwrap());
+    let cluster = Mutex::new(
+        Cluster::start_each(options.chain(vec![ServerOptions::default(); 6]).collect(), Failovers::Automatic).unwrap(),
+    );
     let url = cluster.lock().unwrap().url();
     let store = store_with_long_timeout(&url).await;
     write_keys(&*store, keys()).await;
@@ -154,7 +158,7 @@ async fn scan_does_not_continue_on_an_emptied_former_primary() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scan_continues_on_the_primary_that_sentinels_promote() {
-    let set = Mutex::new(Sentinel::start().unwrap());
+    let set = Mutex::new(Sentinel::start_with_failovers().unwrap());
     let url = set.lock().unwrap().url();
     let store = store_with_long_timeout(&url).await;
     let fail_over = || {

@@ -13,7 +13,7 @@ struct TwoShards {
 
 impl TwoShards {
     async fn start() -> Self {
-        let cluster = Cluster::start().unwrap();
+        let cluster = Cluster::start_without_replicas().unwrap();
         let store = store_with_long_timeout(&cluster.url()).await;
         let shards = Self { cluster, store };
         shards.fill().await;
@@ -122,7 +122,7 @@ async fn scan_finds_keys_moving_to_a_node_without_slots() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scan_reports_slots_on_which_nodes_disagree() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let store = StoreBuilder::new(cluster.url()).response_timeout(Duration::from_millis(500)).open().await.unwrap();
     assert_eq!(scan(&*store, |_| {}).await.unwrap(), HashMap::new());
     // This is half of what ends a slot move, as if the move had been interrupted.

@@ -114,7 +114,7 @@ async fn invalidated_entries_stay_invalid(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalidation_survives_a_failover_behind_sentinels() {
-    let mut set = Sentinel::start().unwrap();
+    let mut set = Sentinel::start_with_failovers().unwrap();
     let url = set.url();
     let tags = ["x", "y", "z"].map(str::to_owned);
     let failover: fn(&mut Sentinel) = |set| set.failover().unwrap();
@@ -143,7 +143,7 @@ async fn tags_elsewhere(cluster: &Cluster, cache: &Cache) -> [String; 3] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalidation_survives_a_failover_in_a_cluster() {
-    let mut cluster = Cluster::start().unwrap();
+    let mut cluster = Cluster::start_with_failovers().unwrap();
     let url = cluster.url();
     let failover: fn(&mut Cluster, &str) = |cluster, key| cluster.failover(key).unwrap();
     let death: fn(&mut Cluster, &str) = |cluster, key| cluster.kill_primary_of(key).unwrap();

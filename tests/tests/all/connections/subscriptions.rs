@@ -7,7 +7,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_that_end_in_a_cluster_do_not_disturb_later_ones() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let node = cluster.primary_of("{slot}").unwrap();
     let store = StoreBuilder::new(cluster.url()).open().await.unwrap();
     let lock = |name: &str| LockKeys::new(&Prefix::default(), &format!("{{slot}}{name}")).unwrap();

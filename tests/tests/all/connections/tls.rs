@@ -1,8 +1,8 @@
 //! Which certificates are trusted, and what TLS errors say.
 
 use bellwether::store::address::Credentials;
-use bellwether_tests::Sentinel;
 use bellwether_tests::server::Certificate;
+use bellwether_tests::{Failovers, Sentinel};
 
 use super::*;
 
@@ -78,7 +78,7 @@ async fn sentinels_can_have_their_own_tls_and_password() {
         .with(&["tls-auth-clients", "no"])
         .with(&["sentinel", "auth-pass", "main", "servers"])
         .with(&["sentinel", "sentinel-pass", "sentinels"]);
-    let set = Sentinel::start_each(vec![servers; 3], &watching).unwrap();
+    let set = Sentinel::start_each(vec![servers; 3], &watching, Failovers::Manual).unwrap();
     let url = format!("{}?sentinel_tls=yes&sentinel_verify=none", set.url());
     let url = url.replace("://", "://:servers@");
     refusal(builder(&url)).await;

@@ -57,7 +57,7 @@ fn failover_costs_at_most_one_more_computation() {
 }
 
 fn behind_sentinel() {
-    let mut set = Sentinel::start().unwrap();
+    let mut set = Sentinel::start_with_failovers().unwrap();
     let mut readers = ReaderProcesses::start(&set.url(), PROCESSES);
     for (entry, expiries) in [("hot", 5), ("set", 10)] {
         readers.wait_for_expiries(&ENTRIES, expiries);
@@ -81,7 +81,7 @@ fn behind_sentinel() {
 }
 
 fn in_a_cluster() {
-    let mut cluster = Cluster::start().unwrap();
+    let mut cluster = Cluster::start_with_failovers().unwrap();
     let mut readers = ReaderProcesses::start(&cluster.url(), PROCESSES);
     for (entry, expiries) in ENTRIES.into_iter().zip([5, 13, 21]) {
         readers.wait_for_expiries(&ENTRIES, expiries);

@@ -38,6 +38,7 @@ async fn free_quorum_lock_is_granted_by_a_distant_cluster() {
     for (node, address) in cluster.nodes().iter().zip(&addresses) {
         node.command::<()>(&["CONFIG", "SET", "cluster-announce-port", &address.port().to_string()]).unwrap();
     }
+    cluster.gossip().unwrap();
     let announced: Vec<_> = shard.iter().map(|node| format!(":{}@", addresses[*node].port())).collect();
     for node in cluster.nodes() {
         until("the nodes to know the new addresses", || {
@@ -46,7 +47,6 @@ async fn free_quorum_lock_is_granted_by_a_distant_cluster() {
         })
         .unwrap();
     }
-    cluster.forbid_failovers().unwrap();
     cluster.wait_until_whole().unwrap();
     for address in &addresses {
         address.delay(WAY);

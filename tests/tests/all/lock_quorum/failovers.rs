@@ -16,7 +16,7 @@ async fn quorum_lock_survives_a_failover_right_after_it_was_acquired() {
             assert!(lock(&there, kind).try_acquire().await.unwrap().is_none(), "{kind:?}");
         }
         guard.release().await.unwrap();
-        until("the shard to have two replicas", || Ok((cluster.replicas_of("lock")?.len() == 2).then_some(()))).unwrap();
+        cluster.wait_until_whole().unwrap();
     }
 }
 
@@ -35,6 +35,7 @@ async fn replica_that_missed_a_lock_loses_a_simple_lock_and_prevents_a_quorum() 
         async move { lock.acquire_within(LONG).await }
     });
     cluster.take_over("lock", replicas[0]).unwrap();
+    cluster.wait_until_whole().unwrap();
     let quorum = waiting.await.unwrap().unwrap().expect("the lock should be free at the new primary");
     assert!(!simple.held().await.unwrap(), "the first holder should have lost the simple lock");
     assert!(quorum.held().await.unwrap());
@@ -55,6 +56,7 @@ async fn quorum_acquire_follows_a_failover_while_it_counts_replicas() {
     });
     until("the lock to be set", || Ok(holder(replicas[1]))).unwrap();
     cluster.take_over("lock", replicas[0]).unwrap();
+    cluster.wait_until_whole().unwrap();
     let guard = waiting.await.unwrap().unwrap().expect("the lock should be free at the new primary");
     assert!(guard.held().await.unwrap());
     assert_eq!(cluster.primary_of("lock").unwrap().port(), replicas[0].port());
@@ -64,7 +66,7 @@ async fn quorum_acquire_follows_a_failover_while_it_counts_replicas() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quorum_is_reached_again_after_the_primary_died() {
-    let mut cluster = Cluster::start().unwrap();
+    let mut cluster = Cluster::start_with_failovers().unwrap();
     let locks = locks(&cluster.url()).await;
     let lock = lock(&locks, Kind::Quorum);
     let guard = lock.acquire_within(LONG).await.unwrap().unwrap();

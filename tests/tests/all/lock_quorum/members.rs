@@ -27,13 +27,16 @@ async fn replica_that_has_joined_since_the_last_acquire_counts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_that_has_returned_to_a_cluster_counts_although_it_does_not_follow() {
-    let mut cluster = Cluster::start().unwrap();
+    let mut cluster = Cluster::start_with_failovers().unwrap();
     let shard = cluster.shard_of("lock").unwrap();
     let locks = locks(&cluster.url()).await;
     cluster.nodes_mut()[shard[1]].kill();
     acquire_and_release(&locks).await;
     cluster.revive().unwrap();
-    cluster.forbid_failovers().unwrap();
+    // From here on, no node may be considered down.
+    for node in cluster.nodes() {
+        node.command::<()>(&["CONFIG", "SET", "cluster-node-timeout", "600000"]).unwrap();
+    }
     cut_off(&cluster.nodes()[shard[0]], &cluster.nodes()[shard[1]]);
     assert!(!is_granted(&locks).await, "one of two is no majority");
 }
@@ -41,7 +44,6 @@ async fn replica_that_has_returned_to_a_cluster_counts_although_it_does_not_foll
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_primary_of_a_cluster_counts_until_it_follows_or_has_failed() {
     let cluster = Cluster::start().unwrap();
-    cluster.forbid_failovers().unwrap();
     let locks = locks(&cluster.url()).await;
     let (old, replicas) = (cluster.primary_of("lock").unwrap(), cluster.replicas_of("lock").unwrap());
     // It learns of the failover only after its pause, and no node gives it up meanwhile.

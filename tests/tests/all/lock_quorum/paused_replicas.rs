@@ -5,8 +5,6 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn paused_replica_prevents_a_quorum_of_two_until_it_resumes() {
     let cluster = Cluster::start().unwrap();
-    // The cluster must not declare the replica dead.
-    cluster.forbid_failovers().unwrap();
     let locks = locks(&cluster.url()).await;
     let lock = lock(&locks, Kind::Quorum);
     lock.try_acquire().await.unwrap().unwrap().release().await.unwrap();

@@ -31,9 +31,6 @@ async fn primary_restarted_unnoticed_regains_its_quorum_with_the_sentinels() {
     let mut set = Sentinel::start().unwrap();
     let locks = locks(&set.url()).await;
     lock(&locks, Kind::Quorum).acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
-    for sentinel in set.sentinels() {
-        sentinel.command::<()>(&["SENTINEL", "SET", SERVICE, "down-after-milliseconds", "20000"]).unwrap();
-    }
     set.servers()[0].restart().unwrap();
     lock(&locks, Kind::Simple).acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
     let before = set.servers()[0].info("total_connections_received").unwrap();
@@ -68,7 +65,7 @@ async fn holder_keeps_its_lock_without_any_sentinel_while_all_replicas_confirm()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_that_came_and_went_while_the_process_was_idle_counts_behind_sentinels() {
-    let mut set = Sentinel::start().unwrap();
+    let mut set = Sentinel::start_with_failovers().unwrap();
     let locks = locks(&set.url()).await;
     let lock = lock(&locks, Kind::Quorum);
     set.servers()[1].kill();

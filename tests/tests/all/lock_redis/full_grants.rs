@@ -60,7 +60,7 @@ async fn hot_lock_is_handed_on_with_its_full_lease() {
     take_turns(&server.url(), &server).await;
     // Earlier clusters have no sharded channels, and always confirm.
     if server.version().unwrap() >= (7, 0) {
-        let cluster = Cluster::start().unwrap();
+        let cluster = Cluster::start_without_replicas().unwrap();
         take_turns(&cluster.url(), cluster.primary_of("lock").unwrap()).await;
     }
 }

@@ -103,7 +103,7 @@ async fn renewals_use_the_shared_connections_if_a_replica_takes_no_other() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewals_do_not_wait_for_a_silent_node_that_has_other_locks() {
-    let cluster = Cluster::start_shared().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let locks = Locks::new(StoreBuilder::new(cluster.url()).response_timeout(10 * LEASE).open().await.unwrap());
     let [silent, kept] = ["{a}", "{b}"].map(|name| locks.lock(name).lease(LEASE));
     let (node, (silent, kept)) =

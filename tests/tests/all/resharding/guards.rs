@@ -58,7 +58,7 @@ async fn guards_of_all_types_are_renewed_and_released_during_a_move() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quorum_guard_counts_no_renewal_between_the_move_of_its_key_and_that_of_its_slot() {
-    let cluster = cluster();
+    let cluster = Cluster::start().unwrap();
     let handle = locks(open(&cluster).await).lock("lock").quorum(Quorum::Majority).lease(10 * MINUTE);
     let guard = handle.acquire().await.unwrap();
     let confirmed = async || {

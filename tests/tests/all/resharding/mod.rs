@@ -26,9 +26,7 @@ const MINUTE: Duration = Duration::from_mins(1);
 const AHEAD: u64 = 8_000_000_000_000_000;
 
 fn cluster() -> Cluster {
-    let cluster = Cluster::start().unwrap();
-    cluster.forbid_failovers().unwrap();
-    cluster
+    Cluster::start_without_replicas().unwrap()
 }
 
 /// Opens a store with its own connections, like another process.

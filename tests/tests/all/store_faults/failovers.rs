@@ -5,7 +5,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_follows_a_new_primary_behind_sentinels() {
-    let mut set = Sentinel::start().unwrap();
+    let mut set = Sentinel::start_with_failovers().unwrap();
     let store = open(&set.url()).await;
     let lock = lock("sentinel");
     let mut watch = store.watch(&lock).await.unwrap();
@@ -62,7 +62,7 @@ async fn store_soon_leaves_a_primary_that_was_replaced_while_it_worked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_with_failovers().unwrap();
     let store = open(&cluster.url()).await;
     let lock = lock("cluster");
     let mut watch = store.watch(&lock).await.unwrap();

@@ -87,8 +87,7 @@ async fn paused_writes_cost_one_timeout_and_reads_continue() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_cluster_node_does_not_affect_calls_to_other_nodes() {
-    let mut cluster = Cluster::start().unwrap();
-    cluster.forbid_failovers().unwrap();
+    let mut cluster = Cluster::start_without_replicas().unwrap();
     for node in cluster.nodes() {
         // The other nodes keep serving.
         node.command::<()>(&["CONFIG", "SET", "cluster-require-full-coverage", "no"]).unwrap();
@@ -117,7 +116,7 @@ async fn dead_cluster_node_does_not_affect_calls_to_other_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreachable_address_that_a_cluster_announces_is_explained() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let port = bellwether_tests::process::free_port().unwrap().to_string();
     let owner = cluster.primary_of("key").unwrap();
     owner.command::<()>(&["CONFIG", "SET", "cluster-announce-port", &port]).unwrap();

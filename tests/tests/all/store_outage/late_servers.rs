@@ -88,7 +88,7 @@ async fn store_works_once_its_sentinels_start() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_works_once_its_cluster_starts() {
-    let mut cluster = Cluster::start().unwrap();
+    let mut cluster = Cluster::start_without_replicas().unwrap();
     cluster.nodes_mut().iter_mut().for_each(Server::kill);
     let (store, copies) = (open_lazily(&cluster.url()).await.unwrap(), Arc::new(Copies::default()));
     let _tracking = store.track("", copies.clone()).unwrap();

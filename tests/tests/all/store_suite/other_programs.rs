@@ -183,7 +183,7 @@ async fn batch_is_one_round_trip() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_in_a_cluster_is_one_round_trip_per_node() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let store = opened(&cluster.url()).await;
     let entries: Vec<_> = (0..600).map(|number| entry(&format!("k{number}"), "x")).collect();
     let keys: Vec<_> = entries.iter().map(|entry| entry.key.clone()).collect();
@@ -196,7 +196,6 @@ async fn batch_in_a_cluster_is_one_round_trip_per_node() {
     for node in &primaries {
         let port = node.port();
         assert!(commands_after[&port] - commands[&port] >= 150, "a node has too few of the keys");
-        // Replicas report their offset once a second, and that is counted too.
         assert!(reads_after[&port] - reads[&port] < 20, "a node received the keys in separate requests");
     }
 }
