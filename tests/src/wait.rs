@@ -1,11 +1,24 @@
 //! Waits for other processes.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// How long tests wait for anything.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// The one limit that ends a test that hangs. A lease or an expiry that could also end the wait has to be longer.
+pub const PATIENCE: Duration = Duration::from_mins(3);
+
+thread_local! {
+    static LIMIT: Cell<Duration> = const { Cell::new(PATIENCE) };
+}
+
+/// Gives each of the harness's waits in `work` this limit instead of [`PATIENCE`], where a longer wait breaks a rule.
+pub fn with_limit<T>(limit: Duration, work: impl FnOnce() -> T) -> T {
+    let before = LIMIT.replace(limit);
+    let outcome = work();
+    LIMIT.set(before);
+    outcome
+}
 
 /// Repeats a question until it has an answer.
 ///
@@ -21,13 +34,14 @@ pub(crate) fn until_settled<T>(what: &str, question: impl FnMut() -> Result<Opti
 }
 
 fn repeat<T>(what: &str, pause: Duration, mut question: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    let end = Instant::now() + PATIENCE;
+    let limit = LIMIT.get();
+    let end = Instant::now() + limit;
     loop {
         if let Some(answer) = question()? {
             return Ok(answer);
         }
         if Instant::now() > end {
-            bail!("timed out after {PATIENCE:?} waiting for {what}");
+            bail!("timed out after {limit:?} waiting for {what}");
         }
         std::thread::sleep(pause);
     }

@@ -10,10 +10,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use bellwether_soak_host::protocol::{Answer, Request};
 use bellwether_tests::process::Process;
-use bellwether_tests::until;
+use bellwether_tests::wait::{until, with_limit};
 
 /// After this time a request counts as stuck. The first one waits until the components are compiled.
 const ANSWER_LIMIT: Duration = Duration::from_mins(4);
+
+/// A run fails if a host needs longer to exit.
+const EXIT_LIMIT: Duration = Duration::from_secs(30);
 
 type Pending = Mutex<HashMap<u64, Sender<Answer>>>;
 
@@ -63,7 +66,8 @@ impl HostProcess {
     pub(crate) fn shut_down(self) -> Result<()> {
         let Self { number, mut process, input, .. } = self;
         drop(input);
-        let status = until(&format!("process {number} to exit"), || Ok(process.child().try_wait()?))?;
+        let status =
+            with_limit(EXIT_LIMIT, || until(&format!("process {number} to exit"), || Ok(process.child().try_wait()?)))?;
         ensure!(status.success(), "process {number} did not exit cleanly: {status}");
         Ok(())
     }

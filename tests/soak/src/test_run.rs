@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use bellwether_chaos::{LockKind, Servers, Topology};
 use bellwether_tests::Server;
-use bellwether_tests::wait::PATIENCE;
 
 use crate::fleet::Fleet;
 use crate::history::History;
@@ -19,6 +18,9 @@ const SAMPLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How much longer a run may last if a busy machine has not done the least work yet.
 const OVERTIME: Duration = Duration::from_mins(2);
+
+/// A run fails if idle hosts stay subscribed for longer.
+const UNSUBSCRIBE_LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn run(
     installation: &Installation,
@@ -73,7 +75,7 @@ fn serve(fleet: &Fleet, primaries: &[&Server], time: Duration) -> Result<()> {
 fn wind_down(fleet: &Fleet, primaries: &[&Server]) -> Result<()> {
     // Servers do not tell whose subscriptions they have.
     fleet.shut_down_other_release()?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + UNSUBSCRIBE_LIMIT;
     while Instant::now() < end && !store_usage::channels(primaries)?.is_empty() {
         sleep(SAMPLE_PAUSE / 4);
     }

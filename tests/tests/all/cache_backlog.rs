@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches, Locks};
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
@@ -13,9 +14,6 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 const MISSES: usize = 20_000;
-
-/// Ends a test that hangs.
-const LIMIT: Duration = Duration::from_mins(3);
 
 /// Each of these tests keeps the cores of a small machine busy. Together they would starve their servers, which is a real outage.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
@@ -38,7 +36,7 @@ async fn stored(cache: &Cache) -> Result<usize> {
 
 async fn miss_in_tasks(cache: &Cache) -> Result<()> {
     let tasks: JoinSet<_> = (0..MISSES).map(|number| miss(cache.clone(), number)).collect();
-    timeout(LIMIT, tasks.join_all()).await?.into_iter().try_for_each(|value| value.map(drop))?;
+    timeout(PATIENCE, tasks.join_all()).await?.into_iter().try_for_each(|value| value.map(drop))?;
     assert_eq!(stored(cache).await?, MISSES);
     Ok(())
 }
@@ -62,7 +60,7 @@ async fn backlog_of_one_task_is_stored() -> Result<()> {
     let _alone = ONE_AT_A_TIME.lock().await;
     let server = spawn_blocking(Server::start).await??;
     let cache = open(&server.url()).await?;
-    timeout(LIMIT, try_join_all((0..MISSES).map(|number| miss(cache.clone(), number)))).await??;
+    timeout(PATIENCE, try_join_all((0..MISSES).map(|number| miss(cache.clone(), number)))).await??;
     assert_eq!(stored(&cache).await?, MISSES);
     Ok(())
 }
@@ -79,7 +77,7 @@ async fn backlog_of_calls_that_nobody_polls_delays_no_other_call() -> Result<()>
     for call in &mut paused {
         assert!(tokio::task::unconstrained(call).now_or_never().is_none());
     }
-    timeout(LIMIT / 6, cache.set("progress", &1, None)).await??;
+    timeout(Duration::from_secs(30), cache.set("progress", &1, None)).await??;
     assert_eq!(try_join_all(paused).await?.len(), 1_000);
     Ok(())
 }

@@ -10,6 +10,7 @@ use bellwether::names::Prefix;
 use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches};
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
@@ -18,9 +19,6 @@ use crate::shared_servers::CLUSTER;
 
 const TENANTS: [&str; 2] = ["overlap-one:", "overlap-other:"];
 const KEYS: usize = 60;
-
-/// Ends a test that hangs.
-const LIMIT: Duration = Duration::from_mins(1);
 
 /// Caches with connections of their own, like those of another process.
 async fn process(url: &str) -> Result<Caches> {
@@ -69,7 +67,7 @@ async fn overlap(url: &str) -> Result<()> {
                 callers.spawn(source.clone().get(cache, tenant, caller, keys.clone()));
             }
         }
-        timeout(LIMIT, callers.join_all()).await?.into_iter().collect::<Result<()>>()?;
+        timeout(PATIENCE, callers.join_all()).await?.into_iter().collect::<Result<()>>()?;
         let computed = source.0.lock().unwrap();
         assert!(computed.values().all(|times| *times == 1), "{computed:?}");
     }
@@ -102,9 +100,9 @@ async fn batch_stores_the_other_entries_beside_a_key_of_another_program() -> Res
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_keeps_its_claims_beyond_their_lease_and_respects_a_delete() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let herd = Herd { herd_timeout: LIMIT, extend_timeout: Duration::from_secs(2) };
+    let herd = Herd { herd_timeout: PATIENCE, extend_timeout: Duration::from_secs(2) };
     let cache = process(&server.url()).await?.cache("pages").herd(herd).open()?;
-    let found = cache.lookup_many::<u8, _>(["a", "b", "c"], LIMIT).await?;
+    let found = cache.lookup_many::<u8, _>(["a", "b", "c"], PATIENCE).await?;
     sleep(herd.extend_timeout * 3 / 2).await;
     server.command::<u32>(&["DEL", &cache.entry_key("b").await?])?;
     let fills = found.into_iter().filter_map(|found| if let Found::Vacant(vacancy) = found { Some((vacancy, 1)) } else { None });
@@ -183,7 +181,7 @@ async fn batch_gives_each_entry_its_own_expiry() -> Result<()> {
 async fn batch_fill_concerns_each_entry_alone_and_wakes_its_waiters() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
     let cache = process(&server.url()).await?.cache("pages").open()?;
-    let found = cache.lookup_many::<u8, _>(["a", "b", "c"], LIMIT).await?;
+    let found = cache.lookup_many::<u8, _>(["a", "b", "c"], PATIENCE).await?;
     let store = StoreBuilder::new(server.url()).open().await?;
     let (last, foreign) = (cache.entry_key("c").await?, cache.entry_key("b").await?);
     let first = cache.entry_key("a").await?;
@@ -193,7 +191,7 @@ async fn batch_fill_concerns_each_entry_alone_and_wakes_its_waiters() -> Result<
     let fills = found.into_iter().filter_map(|found| if let Found::Vacant(vacancy) = found { Some((vacancy, 1)) } else { None });
     assert!(matches!(Vacancy::fill_many(fills, None).await[..], [Ok(true), Err(_), Ok(true)]));
     for watch in &mut watches {
-        timeout(LIMIT, watch.next()).await?;
+        timeout(PATIENCE, watch.next()).await?;
     }
     Ok(())
 }
@@ -211,7 +209,7 @@ async fn computed_value_is_announced_in_a_cluster_only_if_a_caller_waits() -> Re
     assert_eq!(announcements()?, u64::from(!is_sharded));
 
     server.command::<u32>(&["DEL", &one.entry_key("key").await?])?;
-    let Found::Vacant(vacancy) = one.lookup::<u8>("key", LIMIT).await? else { panic!("the entry exists") };
+    let Found::Vacant(vacancy) = one.lookup::<u8>("key", PATIENCE).await? else { panic!("the entry exists") };
     let fill = async {
         let channels = if is_sharded { "SHARDCHANNELS" } else { "CHANNELS" };
         while server.command::<Vec<String>>(&["PUBSUB", channels])?.is_empty() {
@@ -219,7 +217,7 @@ async fn computed_value_is_announced_in_a_cluster_only_if_a_caller_waits() -> Re
         }
         anyhow::Ok(vacancy.fill(&2, None).await?)
     };
-    let (found, filled) = tokio::join!(other.lookup::<u8>("key", LIMIT), fill);
+    let (found, filled) = tokio::join!(other.lookup::<u8>("key", PATIENCE), fill);
     assert!(filled? && matches!(found?, Found::Hit(2)));
     assert_eq!(announcements()?, u64::from(!is_sharded) + 1);
     Ok(())

@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use bellwether_tests::wait::{until, with_limit};
 use bellwether_tests::{Cluster, Sentinel, Server};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -36,4 +37,14 @@ fn silent_primary_is_not_suspected_unless_a_test_asks_for_failovers() {
     for refusal in [cluster.kill_primary_of("key"), set.kill_primary()] {
         assert!(refusal.unwrap_err().to_string().contains("start_with_failovers"));
     }
+}
+
+#[test]
+fn wait_has_a_shorter_limit_only_where_it_is_given() {
+    let wait = || {
+        let mut answers = [None, None, Some(())].into_iter();
+        until("the third answer", || Ok(answers.next().flatten()))
+    };
+    assert!(with_limit(Duration::from_millis(1), wait).unwrap_err().to_string().contains("after 1ms"));
+    wait().unwrap();
 }

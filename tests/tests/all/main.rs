@@ -30,6 +30,7 @@ mod managed;
 mod resharding;
 mod rights;
 mod shared_servers;
+mod stepped_clock;
 mod store_faults;
 mod store_outage;
 mod store_suite;

@@ -9,6 +9,7 @@ use bellwether::lock::{LockHandle, Locks, Quorum};
 use bellwether::names::Prefix;
 use bellwether::store::{Entry, Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
 use tokio::time::{Instant, sleep};
 
@@ -158,7 +159,7 @@ async fn near_cache_works_with_these_rights_and_without_some_of_them() {
         let caches = Caches::new(store(&server.url()).await).with_prefix(prefix());
         let cache = caches.cache("pages").near(true).open().unwrap();
         cache.set("a", &1, None).await.unwrap();
-        let end = Instant::now() + 10 * SECOND;
+        let end = Instant::now() + PATIENCE;
         loop {
             assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
             counting.restart().unwrap();

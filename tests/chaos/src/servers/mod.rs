@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use bellwether_tests::process::free_port;
-use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::wait::with_limit;
 use bellwether_tests::{Cluster, Failovers, Sentinel, Server, ServerOptions, cluster, sentinel, until};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ pub(crate) const SEEDS: std::ops::Range<usize> = 3..6;
 
 /// How long to wait before a server is asked again after it closed the connection.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// A run fails if its servers need longer to recover from a fault.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(30);
 
 /// How the servers work together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, ValueEnum, Serialize, Deserialize)]
@@ -296,9 +299,9 @@ impl Servers {
     pub(crate) fn recover(&mut self, indexes: &[usize]) -> Result<()> {
         self.network.clear();
         // A server that changes its role closes all connections, including those of this program.
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + RECOVERY_LIMIT;
         loop {
-            match self.resume_servers(indexes).and_then(|()| self.wait_until_healthy()) {
+            match self.resume_servers(indexes).and_then(|()| with_limit(RECOVERY_LIMIT, || self.wait_until_healthy())) {
                 Err(_) if Instant::now() < end => std::thread::sleep(RETRY_PAUSE),
                 outcome => return outcome,
             }

@@ -21,6 +21,9 @@ mod strangers;
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// How soon a process must use the server to which its address now leads. It checks the address every 8 s.
+const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
+
 async fn open(url: &str) -> Arc<dyn Store> {
     StoreBuilder::new(url).open().await.unwrap()
 }
@@ -56,7 +59,7 @@ fn cluster_of_one(port: Option<u16>) -> Server {
 
 /// Takes locks until one is on this server.
 async fn wait_until_locks_are_on(server: &Server, locks: &Locks) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + FOLLOWS_WITHIN;
     for number in 0.. {
         let name = format!("where-{number}");
         if let Ok(Some(_guard)) = locks.lock(&name).try_acquire().await

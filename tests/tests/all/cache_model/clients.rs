@@ -10,10 +10,10 @@ use bellwether::cache::{
 };
 use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
-use super::SOON;
 use super::operations::{
     BRIEF, CAPACITY, CLIENTS, ClientId, Key, Lifetime, NEAR, Operation, Outcome, PLAIN, STEP, TOGETHER, Tag, Update,
 };
@@ -72,7 +72,7 @@ impl Clients {
     pub(crate) async fn has_near_copies(&self, servers: &mut [Counting]) {
         const PROBE: &str = "probe";
         self.of(PLAIN).set(PROBE, &0, None).await.unwrap();
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + PATIENCE;
         loop {
             assert!(Instant::now() < end, "the near cache keeps no copies");
             let near = self.of(NEAR);

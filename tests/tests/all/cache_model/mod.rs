@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Sentinel, Server};
 use clients::Clients;
 use model::Model;
@@ -22,9 +23,6 @@ use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep};
-
-/// How long an invalidation message may take.
-const SOON: Duration = Duration::from_secs(10);
 
 #[test]
 fn memory_store_matches_the_model() {
@@ -80,7 +78,7 @@ fn model_knows_each_cache_function_of_the_contract() {
 /// Runs until `cases` cases are decided. Another case takes the place of an ambiguous one.
 fn matches_model(url: &str, servers: &[&Server], runtime: &mut Builder, cases: u32) {
     let runtime = runtime.build().unwrap();
-    // Each failing case waits for `SOON` when a copy is never invalidated, so shrinking is limited.
+    // Each failing case waits for `PATIENCE` when a copy is never invalidated, so shrinking is limited.
     let shrinking = Config { max_shrink_iters: 300, max_shrink_time: 60_000, ..Config::default() };
     let config = Config { cases, max_global_rejects: 50 * cases, failure_persistence: None, ..shrinking };
     let mut stores = runtime.block_on(clients::stores(url));
@@ -109,7 +107,7 @@ async fn run_case(mut clients: Clients, operations: &[Operation]) -> bool {
     let (mut model, mut copies) = (Model::default(), Copies::default());
     for (step, operation) in operations.iter().enumerate() {
         let expected = model.perform(operation, step as u64);
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + PATIENCE;
         let mut given = clients.perform(operation, step as u64).await;
         while given != expected && Some(&given) == copies.stale_result(operation).as_ref() && Instant::now() < end {
             sleep(Duration::from_millis(1)).await;

@@ -60,7 +60,7 @@ async fn copy_of_a_bare_value_ends_when_another_program_writes() {
     wait_for_copy(&here, "a", &[&server]).await;
     // A value that cannot be decoded is not copied, and ends an earlier copy.
     write(&["SET", &key, "{"]);
-    let end = Instant::now() + SOON;
+    let end = Instant::now() + PATIENCE;
     while here.get::<u32>("a").await.is_ok() {
         assert!(Instant::now() < end, "the overwritten value is still read");
     }
@@ -90,11 +90,8 @@ async fn copy_lasts_no_longer_than_its_entry_or_its_age() {
     server.pause().unwrap();
     // `here` sends no request as long as it has a copy.
     assert_eq!(read(&here, "long").await, Some(1));
-    let end = Instant::now() + SOON;
-    while aging.get::<u32>("long").await.is_ok() {
-        assert!(Instant::now() < end, "the copy outlives its maximum age");
-        sleep(Duration::from_millis(10)).await;
-    }
+    sleep(Duration::from_secs(1)).await;
+    assert!(aging.get::<u32>("long").await.is_err(), "the copy outlives its maximum age");
     server.resume().unwrap();
 }
 

@@ -46,7 +46,7 @@ async fn silent_connection_ends_copies_until_there_is_another() {
 async fn silent_node_does_not_hide_changes_on_other_nodes() {
     let cluster = Cluster::start().unwrap();
     // The response timeout is longer than this test, so the silent node never causes an error.
-    let store = StoreBuilder::new(cluster.url()).response_timeout(3 * SOON).open().await.unwrap();
+    let store = StoreBuilder::new(cluster.url()).response_timeout(3 * PATIENCE).open().await.unwrap();
     let here = cached(store, OLD, CacheSettings::default().near(true));
     let there = cache(&cluster.url(), false, OLD).await;
     there.set("a", &1, None).await.unwrap();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether::cache::{Cache, CacheSettings, Caches, EnvelopeChoice, Found, NearLimits, StageChoice};
 use bellwether::names::Prefix;
 use bellwether::store::{Store, StoreBuilder};
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions};
 use tokio::time::{Instant, sleep};
 
@@ -14,9 +15,6 @@ mod dropped_connections;
 mod failovers;
 mod outages;
 mod runtimes;
-
-/// How long an invalidation message may take. The benchmarks measure the usual time.
-const SOON: Duration = Duration::from_secs(10);
 
 /// The maximum age of copies in all tests but those of the age itself.
 const OLD: Duration = Duration::from_mins(10);
@@ -45,7 +43,7 @@ async fn read(cache: &Cache, key: &str) -> Option<u32> {
 
 /// Waits until the cache returns this value.
 async fn wait_for_value(cache: &Cache, key: &str, value: Option<u32>) {
-    let end = Instant::now() + SOON;
+    let end = Instant::now() + PATIENCE;
     loop {
         let read = cache.get::<u32>(key).await;
         if matches!(&read, Ok(read) if *read == value) {
@@ -68,7 +66,7 @@ fn gets(servers: &[&Server]) -> u64 {
 
 /// Waits until the cache reads the entry without a request.
 async fn wait_for_copy(cache: &Cache, key: &str, servers: &[&Server]) {
-    let end = Instant::now() + SOON;
+    let end = Instant::now() + PATIENCE;
     loop {
         read(cache, key).await.unwrap();
         let before = gets(servers);
@@ -83,7 +81,7 @@ async fn wait_for_copy(cache: &Cache, key: &str, servers: &[&Server]) {
 
 /// Waits until the cache sends a request to read the entry.
 async fn wait_for_request(cache: &Cache, key: &str, server: &Server) {
-    let end = Instant::now() + SOON;
+    let end = Instant::now() + PATIENCE;
     let before = gets(&[server]);
     while gets(&[server]) == before {
         assert!(Instant::now() < end, "{key} is still read from a copy");

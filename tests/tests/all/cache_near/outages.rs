@@ -31,7 +31,7 @@ async fn change_during_a_lost_connection_is_not_missed() {
         wait_for_copy(&here, "a", &[&server]).await;
         // Both clients lose all connections, those for requests and those for invalidation messages.
         server.command::<u64>(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]).unwrap();
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + PATIENCE;
         while there.set("a", &(value + 100), None).await.is_err() {
             assert!(Instant::now() < end, "no new connection is made");
         }

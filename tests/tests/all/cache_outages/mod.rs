@@ -8,13 +8,14 @@ use bellwether::cache::CacheSettings;
 use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches};
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
 
 /// The response timeout.
 const ANSWER: Duration = Duration::from_millis(500);
 
-/// How long anything may take on a slow machine.
-const SOON: Duration = Duration::from_secs(20);
+/// The longest call during an outage. It must not wait until the store is back, or until a wait for a value ends.
+const LONGEST_CALL: Duration = Duration::from_secs(20);
 
 async fn caches(server: &Server) -> Caches {
     Caches::new(StoreBuilder::new(server.url()).response_timeout(ANSWER).connect_timeout(ANSWER).open().await.unwrap())
@@ -46,7 +47,7 @@ async fn values_are_computed_during_an_outage_and_stored_after_it() {
             let begun = Instant::now();
             let values = join_all((0..32).map(|_| get(&cache, round, &computed))).await;
             assert_eq!(values, [round; 32]);
-            assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+            assert!(begun.elapsed() < LONGEST_CALL, "{:?}", begun.elapsed());
         }
         assert!(cache.delete("a").await.is_err(), "a delete that did not reach the server must fail");
         if killed {
@@ -61,7 +62,7 @@ async fn values_are_computed_during_an_outage_and_stored_after_it() {
             if computed.load(Ordering::Relaxed) == before {
                 break;
             }
-            assert!(begun.elapsed() < SOON, "the cache is not used again");
+            assert!(begun.elapsed() < PATIENCE, "the cache is not used again");
         }
     }
 }
@@ -84,7 +85,7 @@ async fn copies_stand_in_for_a_server_that_is_gone() {
         if server.info("total_commands_processed").unwrap() == before + 1 {
             break;
         }
-        assert!(begun.elapsed() < SOON, "the near cache keeps no copies");
+        assert!(begun.elapsed() < PATIENCE, "the near cache keeps no copies");
     }
     server.kill();
     for _ in 0..3 {
@@ -120,7 +121,7 @@ async fn values_are_computed_whatever_the_server_refuses() {
 
 /// Handles that share nothing but the server.
 async fn processes(server: &Server) -> Vec<Cache> {
-    let builder = StoreBuilder::new(server.url()).response_timeout(SOON).connect_timeout(SOON);
+    let builder = StoreBuilder::new(server.url()).response_timeout(PATIENCE).connect_timeout(PATIENCE);
     join_all((0..8).map(async |_| Caches::new(builder.clone().open().await.unwrap()).cache("pages").open().unwrap())).await
 }
 

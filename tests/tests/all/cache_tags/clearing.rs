@@ -38,7 +38,7 @@ async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
         there.clear().await.unwrap();
         assert!(!kept.fill_tagged(&3, None, found).await.unwrap());
         // A computation that begins after `clear` is stored.
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + PATIENCE;
         while !vacancy(&here, named).await.fill_tagged(&4, Some(LONG), found).await.unwrap() {
             // With a slow reply, the store cannot tell which came first, and rejects the value.
             assert!(Instant::now() < end, "a value computed after `clear` is never stored");

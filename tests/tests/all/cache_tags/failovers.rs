@@ -8,12 +8,9 @@ use bytes::Bytes;
 
 use super::*;
 
-/// How long a store may take to answer again after a failover.
-const RECOVERY: Duration = Duration::from_secs(20);
-
 /// Opens a cache with its own connections. Its claims outlast the test.
 async fn opened(url: &str, name: &str) -> Cache {
-    let builder = StoreBuilder::new(url).connect_timeout(RECOVERY).response_timeout(Duration::from_secs(1));
+    let builder = StoreBuilder::new(url).connect_timeout(PATIENCE).response_timeout(Duration::from_secs(1));
     let caches = Caches::new(builder.open().await.unwrap());
     let herd = Herd { herd_timeout: LONG, extend_timeout: LONG };
     caches.cache(name).herd(herd).open().unwrap()
@@ -21,7 +18,7 @@ async fn opened(url: &str, name: &str) -> Cache {
 
 /// Repeats a call until the store is available, and returns the result.
 async fn retry_until_available<T>(mut ask: impl AsyncFnMut() -> Result<T, Error>) -> T {
-    let end = Instant::now() + RECOVERY;
+    let end = Instant::now() + PATIENCE;
     loop {
         match ask().await {
             Ok(answer) => return answer,

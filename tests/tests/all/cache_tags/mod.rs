@@ -11,14 +11,12 @@ use std::time::Duration;
 use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd};
 use bellwether::store::StoreBuilder;
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::shared_servers::CLUSTER;
-
-/// How long an invalidation message may take.
-const SOON: Duration = Duration::from_secs(10);
 
 /// Longer than any test.
 const LONG: Duration = Duration::from_hours(1);
@@ -72,7 +70,7 @@ async fn no_read_returns_a_row_older_than_the_last_invalidation(url: &str, herd:
     // A busy machine gets more time for enough values and rows.
     let goes_on = &|| {
         let (filled, written) = (filled.load(Ordering::SeqCst), invalidated.load(Ordering::SeqCst));
-        assert!(begun.elapsed() < Duration::from_mins(1), "{filled} were stored, {written} written");
+        assert!(begun.elapsed() < PATIENCE, "{filled} were stored, {written} written");
         begun.elapsed() < Duration::from_millis(1_500) || filled <= 10 || written <= 10
     };
     let readers = (0..4_u64).map(|number| {
@@ -149,7 +147,7 @@ async fn tagged_entry_is_not_kept_in_the_near_cache() {
         assert_eq!(near.get::<u8>(key).await.unwrap(), Some(1));
         counting.so_far().unwrap().of("get")
     };
-    let end = Instant::now() + SOON;
+    let end = Instant::now() + PATIENCE;
     while gets("plain").await > 0 {
         assert!(Instant::now() < end, "the near cache keeps no copies");
         sleep(Duration::from_millis(5)).await;

@@ -6,12 +6,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bellwether_tests::Server;
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use client::Client;
 
 const HOUR: i64 = 3_600;
-
-/// How long anything may take on a machine that does much else.
-const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Waits for the lock for longer than its lease.
 const LONGER: &str = "wait 2300";
@@ -60,7 +58,7 @@ fn entry_is_due_by_the_clock_of_the_server_and_computed_by_one() {
         for client in &mut clients {
             assert_eq!(client.ask(&get), "1", "somebody computes it");
         }
-        assert_eq!(clients[finder].ask(&format!("set {key} 2")), "done");
+        assert_eq!(clients[finder].ask(&format!("set-long {key} 2")), "done");
         for client in &mut clients {
             assert_eq!(client.ask(&get), "2");
         }

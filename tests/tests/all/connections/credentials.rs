@@ -49,7 +49,7 @@ async fn password_that_changes_is_read_again() {
     run(&mut admin, &["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
     let begun = Instant::now();
     while let Err(why) = store.check().await {
-        assert!(begun.elapsed() < SOON, "{why}");
+        assert!(begun.elapsed() < PATIENCE, "{why}");
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -75,7 +75,7 @@ async fn open_connection_authenticates_again_before_its_token_expires() {
     assert!(!before.is_empty());
     let begun = Instant::now();
     while !has_logged_in_again(&mut admin) {
-        assert!(begun.elapsed() < SOON, "the client does not log in again");
+        assert!(begun.elapsed() < PATIENCE, "the client does not log in again");
         sleep(Duration::from_millis(20)).await;
     }
     store.check().await.unwrap();
@@ -93,7 +93,7 @@ async fn password_command_that_is_slow_is_named_and_waited_for() {
     let why = refusal(slow.clone()).await.to_string();
     assert!(why.contains("password command \"sh\"") && why.contains("connect_timeout"), "{why}");
     std::fs::write(gate, "").unwrap();
-    tokio::time::timeout(SOON, works(slow.lazy(true))).await.unwrap();
+    tokio::time::timeout(PATIENCE, works(slow.lazy(true))).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,7 +118,7 @@ async fn last_credentials_are_used_while_their_source_hangs_until_they_are_refus
         }
         password.send_replace(Some("next"));
     };
-    tokio::time::timeout(SOON, async { tokio::join!(store.check(), answer) }).await.unwrap().0.unwrap();
+    tokio::time::timeout(PATIENCE, async { tokio::join!(store.check(), answer) }).await.unwrap().0.unwrap();
 }
 
 /// Whether a client has sent AUTH, as it does on an open connection.

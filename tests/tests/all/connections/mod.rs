@@ -6,15 +6,13 @@ use std::time::Duration;
 use bellwether::error::{Error, Invalid, Unavailable, UnavailableReason};
 use bellwether::lock::Locks;
 use bellwether::store::{Store, StoreBuilder};
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Server, ServerOptions};
 use tokio::time::{Instant, sleep};
 
 mod credentials;
 mod subscriptions;
 mod tls;
-
-/// How long something may take that happens in the background.
-const SOON: Duration = Duration::from_secs(20);
 
 fn builder(url: &str) -> StoreBuilder {
     let timeout = Duration::from_secs(5);

@@ -102,7 +102,7 @@ async fn certificates_that_are_replaced_are_read_again() {
     proxy.disconnect();
     let begun = Instant::now();
     while let Err(why) = store.check().await {
-        assert!(begun.elapsed() < SOON, "{why}");
+        assert!(begun.elapsed() < PATIENCE, "{why}");
         sleep(Duration::from_millis(20)).await;
     }
 }

@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bellwether_tests::process::Process;
+use bellwether_tests::wait::PATIENCE;
 
 use super::expiries::{Computation, Expiry, expiries, in_micros, micros};
 use super::reader::{LEASE, STORE};
-
-/// How long anything may take on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(1);
 
 /// How often to retry a fault that happened only after the computation had ended.
 const TRIES: usize = 10;

@@ -14,6 +14,7 @@ use bellwether::store::StoreBuilder;
 use bellwether::{Caches, Runtime};
 use bellwether_tests::Server;
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Request, Response, StatusCode};
@@ -25,9 +26,6 @@ use crate::shared_servers::CLUSTER;
 /// How long the handler takes.
 const WORK: Duration = Duration::from_millis(200);
 
-/// How long anything may take on a slow machine.
-const SOON: Duration = Duration::from_secs(20);
-
 /// One process: a cache with connections of its own, in front of a handler.
 #[derive(Clone)]
 struct Process {
@@ -38,7 +36,7 @@ struct Process {
 
 impl Process {
     async fn start(server: &Server, options: HttpCacheOptions, calls: &Arc<AtomicUsize>) -> Self {
-        let builder = StoreBuilder::new(server.url()).response_timeout(SOON).connect_timeout(SOON);
+        let builder = StoreBuilder::new(server.url()).response_timeout(PATIENCE).connect_timeout(PATIENCE);
         let caches = Caches::new(builder.open().await.unwrap());
         Self { cache: HttpCacheLayer::open(&caches, "pages", options).unwrap(), calls: calls.clone() }
     }
@@ -149,7 +147,7 @@ async fn http_cache_hit_costs_one_get_or_nothing() {
             if counting.so_far().unwrap().of("get") == 0 {
                 break;
             }
-            assert!(begun.elapsed() < SOON, "{path} is not copied");
+            assert!(begun.elapsed() < PATIENCE, "{path} is not copied");
         }
     }
 }

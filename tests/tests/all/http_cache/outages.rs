@@ -4,6 +4,9 @@ use std::sync::atomic::AtomicBool;
 
 use super::*;
 
+/// The longest call during an outage. It must not wait until the store is back, or until a wait for a value ends.
+const LONGEST_CALL: Duration = Duration::from_secs(20);
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn http_cache_serves_while_its_server_is_killed_and_restarted() {
     let mut server = Server::start().unwrap();
@@ -41,7 +44,7 @@ async fn http_cache_serves_while_its_server_is_killed_and_restarted() {
     ends.store(true, Ordering::Relaxed);
     for client in clients {
         let (requests, slowest) = client.await.unwrap();
-        assert!(requests > 0 && slowest < SOON, "{requests} requests, the slowest took {slowest:?}");
+        assert!(requests > 0 && slowest < LONGEST_CALL, "{requests} requests, the slowest took {slowest:?}");
     }
 }
 
@@ -61,7 +64,7 @@ async fn http_cache_replaces_a_damaged_entry() {
 async fn hits_again(process: &Process) {
     let begun = Instant::now();
     while !process.get("/hit").await.1 {
-        assert!(begun.elapsed() < SOON, "the cache is not used again");
+        assert!(begun.elapsed() < PATIENCE, "the cache is not used again");
     }
 }
 
@@ -69,7 +72,7 @@ async fn hits_again(process: &Process) {
 async fn reaches(calls: &AtomicUsize, count: usize) {
     let begun = Instant::now();
     while calls.load(Ordering::Relaxed) < count {
-        assert!(begun.elapsed() < SOON, "the handlers are not asked");
+        assert!(begun.elapsed() < PATIENCE, "the handlers are not asked");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -8,6 +8,7 @@ use bellwether::clock::Wait;
 use bellwether::error::Invalid;
 use bellwether::lock::{Kind, LockHandle, LockOptions, Locks, Quorum};
 use bellwether::store::StoreBuilder;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 use tokio::time::Instant;
 
@@ -24,7 +25,7 @@ mod sentinels;
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Longer than any test.
+/// A long wait for a lock. It is shorter than the default lease, so a lock that was left behind fails the test.
 const LONG: Duration = Duration::from_secs(25);
 
 /// A port to which a proxy cannot connect.

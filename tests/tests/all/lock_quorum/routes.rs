@@ -9,7 +9,7 @@ use super::*;
 async fn survey(store: &dyn Store, lock: &LockKeys, token: &Token, route: Route) -> ReplicaAcks {
     let mut survey = store.replicas().unwrap().survey(lock, token, None, route);
     let begun = Instant::now();
-    while begun.elapsed() < 20 * SECOND {
+    while begun.elapsed() < PATIENCE {
         survey.ask(false);
         let update = tokio::time::timeout(20 * MS, survey.news()).await;
         if let Ok(copies @ Ok(ReplicaAcks::Moved | ReplicaAcks::Counted { holding: 2, .. })) = update {

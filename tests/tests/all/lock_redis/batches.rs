@@ -37,7 +37,7 @@ async fn in_batches(locks: Locks, server: &Server) -> Locks {
         if counting.so_far().unwrap().of("evalsha") <= 12 {
             return locks;
         }
-        assert!(begun.elapsed() < 60 * SECOND, "the requests are still sent one by one");
+        assert!(begun.elapsed() < PATIENCE, "the requests are still sent one by one");
         // The pauses grow, because a store sends no batches for some seconds after one was refused.
         tokio::time::sleep(begun.elapsed() / 10).await;
     }

@@ -128,14 +128,17 @@ async fn waiters_of_a_dead_process_are_skipped() {
     let here = locks(&server).await;
     let holder = fair(&here, 20 * SECOND).try_acquire().await.unwrap().unwrap();
     // A runtime that ends with all its connections stands for a process that dies without a notice.
-    let url = server.url();
+    let (url, (end, ended)) = (server.url(), tokio::sync::oneshot::channel());
     let dead = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let locks = Locks::new(StoreBuilder::new(&url).open().await.unwrap());
             let lock = fair(&locks, 20 * SECOND);
             let waiters = futures_util::future::join_all((0..3).map(|_| lock.acquire()));
-            assert!(tokio::time::timeout(SECOND, waiters).await.is_err());
+            tokio::select! {
+                _ = waiters => panic!("a caller acquired a lock that is held elsewhere"),
+                _ = ended => {}
+            }
             std::mem::forget(locks);
         });
         runtime.shutdown_background();
@@ -143,6 +146,8 @@ async fn waiters_of_a_dead_process_are_skipped() {
     places_are_taken(&server, 3);
     let (acquired, mut turns) = mpsc::unbounded_channel();
     wait(fair(&here, 20 * SECOND), 0, &acquired);
+    places_are_taken(&server, 4);
+    end.send(()).unwrap();
     dead.join().unwrap();
     let released = Instant::now();
     holder.release().await.unwrap();
@@ -160,7 +165,7 @@ async fn waiter_that_does_not_respond_delays_the_others_only_briefly() {
     let mut still = Box::pin(still.acquire());
     let begun = Instant::now();
     while places(&server) == 0 {
-        assert!(begun.elapsed() < 20 * SECOND, "the waiter takes no place");
+        assert!(begun.elapsed() < PATIENCE, "the waiter takes no place");
         assert!(tokio::time::timeout(10 * MS, &mut still).await.is_err());
     }
     // It is polled until the reply has arrived too.

@@ -151,7 +151,7 @@ async fn new_holder_calls_the_next_waiter_after_a_hold_that_leaves_time_for_it()
     server.command::<u64>(&["ZADD", QUEUE, "8000000000000000", "token-of-the-second 600000 3000 second+ -"]).unwrap();
     server.command::<()>(&["SET", "{lock}:bellwether:grant:", places()[0].split(' ').next().unwrap()]).unwrap();
     let mut monitor = server.connection().unwrap();
-    monitor.set_read_timeout(Some(10 * SECOND)).unwrap();
+    monitor.set_read_timeout(Some(PATIENCE)).unwrap();
     redis::cmd("MONITOR").exec(&mut monitor).unwrap();
     holder.release().await.unwrap();
     let _guard = waiter.await.unwrap().unwrap();

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::*;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn release_notifies_a_waiter_in_another_process_at_once() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
@@ -14,15 +14,17 @@ async fn release_notifies_a_waiter_in_another_process_at_once() {
     for (from, to) in [(&here, &there), (&there, &here)] {
         let waiter = tokio::spawn({
             let lock = lock(to, 60 * SECOND, true);
-            async move { (lock.acquire().await.unwrap(), Instant::now()) }
+            async move { lock.acquire().await.unwrap() }
         });
-        somebody_waits(&server);
-        assert!(!waiter.is_finished());
-        let released = Instant::now();
-        guard.release().await.unwrap();
-        let (next, acquired) = waiter.await.unwrap();
+        let (next, took) = timed_slowly(async {
+            somebody_waits_on_this_thread(&server).await;
+            assert!(!waiter.is_finished());
+            guard.release().await.unwrap();
+            waiter.await.unwrap()
+        })
+        .await;
         assert!(next.fence() > guard.fence());
-        assert!(acquired - released < SECOND, "the waiter should be notified, not poll: {:?}", acquired - released);
+        assert!(took < SECOND, "the waiter should be notified, not poll: {took:?}");
         drop(std::mem::replace(&mut guard, next));
         from.wait_idle().await;
     }
@@ -43,16 +45,17 @@ async fn dropped_guard_frees_the_lock() {
 async fn lock_is_handed_over_to_another_process() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    let giver = lock(&here, SECOND, true).try_acquire().await.unwrap().unwrap();
+    let lease = 4 * SECOND;
+    let giver = lock(&here, lease, true).try_acquire().await.unwrap().unwrap();
     let token = giver.hand_over().await.unwrap();
     drop(giver);
     here.wait_idle().await;
-    let lock = lock(&there, SECOND, true);
+    let lock = lock(&there, lease, true);
     let taker = lock.adopt(&token).await.unwrap();
     assert!(lock.try_acquire().await.unwrap().is_none());
-    tokio::time::sleep(1_500 * MS).await;
+    tokio::time::sleep(lease * 3 / 2).await;
     assert!(taker.held().await.unwrap(), "the new holder should renew the lock");
-    assert!(taker.remaining().await.unwrap().unwrap() <= SECOND);
+    assert!(taker.remaining().await.unwrap().unwrap() <= lease);
     taker.release().await.unwrap();
     assert!(matches!(lock.adopt(&token).await, Err(Error::NotHeld(_))));
 }

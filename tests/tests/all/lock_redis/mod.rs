@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bellwether::lock::{LockHandle, Locks};
 use bellwether::store::{Store, StoreBuilder};
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Server, until};
 use tokio::time::Instant;
 
@@ -21,6 +22,8 @@ mod redis_py;
 mod renewals;
 mod runtimes;
 mod slow_links;
+
+use crate::stepped_clock::{timed, timed_slowly};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -41,7 +44,7 @@ async fn locks_within(server: &Server, response_timeout: Duration) -> Locks {
     Locks::new(store)
 }
 
-/// Opens the lock `lock`. It polls so rarely that only a notification ends a wait in time.
+/// Opens the lock `lock`. With a long lease it polls as rarely as a lock can, after 1 to 2 s.
 fn lock(locks: &Locks, lease: Duration, renew: bool) -> LockHandle {
     let retry = lease.checked_sub(MS).unwrap();
     locks.lock("lock").lease(lease).renew(renew).retry(retry)
@@ -59,4 +62,13 @@ fn places(server: &Server) -> u64 {
 /// Waits until the wait queue of the lock `lock` has one place.
 fn somebody_waits(server: &Server) {
     places_are_taken(server, 1);
+}
+
+/// The same for a waiter on the caller's thread.
+async fn somebody_waits_on_this_thread(server: &Server) {
+    let begun = std::time::Instant::now();
+    while places(server) != 1 {
+        assert!(begun.elapsed() < PATIENCE, "the waiter takes no place");
+        tokio::time::sleep(MS).await;
+    }
 }

@@ -76,19 +76,17 @@ async fn waiter_survives_a_paused_server() {
     assert!(resumed.elapsed() < 10 * SECOND, "{:?}", resumed.elapsed());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn acquire_during_an_outage_fails_when_its_wait_ends() {
     let server = Server::start().unwrap();
     let locks = impatient(&server).await;
     let lock = lock(&locks, 5 * SECOND, true);
     server.pause().unwrap();
     for (wait, least) in [(Wait::None, 400 * MS), (Wait::UpTo(2 * SECOND), 2 * SECOND)] {
-        let began = Instant::now();
-        let Err(Error::Unavailable(why)) = lock.acquire_with(wait).await else {
-            panic!("an acquire without a server should fail as unavailable")
-        };
+        let (outcome, took) = timed(lock.acquire_with(wait)).await;
+        let Err(Error::Unavailable(why)) = outcome else { panic!("an acquire without a server should fail as unavailable") };
         assert!(why.to_string().contains(&server.url()), "{why}");
-        assert!((least..least + SECOND).contains(&began.elapsed()), "{wait:?} took {:?}", began.elapsed());
+        assert!((least..least + SECOND).contains(&took), "{wait:?} took {took:?}");
     }
     server.resume().unwrap();
     locks.wait_idle().await;

@@ -11,7 +11,7 @@ use super::*;
 /// The tested version. Other versions are installed next to it.
 const PACKAGE: &str = "redis==8.1.0";
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn redis_py_lock_excludes_our_clients() {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
@@ -22,21 +22,23 @@ async fn redis_py_lock_excludes_our_clients() {
     assert!(lock.try_acquire().await.unwrap().is_none());
     let waiter = tokio::spawn({
         let lock = lock.clone();
-        async move { (lock.acquire_within(10 * SECOND).await.unwrap(), Instant::now()) }
+        async move { lock.acquire_within(10 * SECOND).await.unwrap() }
     });
-    somebody_waits(&server);
-    assert_eq!(python.ask("release").await, "None");
-    let released = Instant::now();
-    let (guard, acquired) = waiter.await.unwrap();
+    let (guard, took) = timed_slowly(async {
+        somebody_waits_on_this_thread(&server).await;
+        assert_eq!(python.ask("release").await, "None");
+        waiter.await.unwrap()
+    })
+    .await;
     assert!(guard.unwrap().held().await.unwrap());
-    assert!(acquired - released < SECOND, "the waiter should poll at least every 200 ms: {:?}", acquired - released);
+    assert!(took < SECOND, "the waiter should poll at least every 200 ms: {took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn our_lock_cannot_be_taken_or_released_by_redis_py() {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
-    let guard = lock(&locks, 2 * SECOND, true).try_acquire().await.unwrap().unwrap();
+    let guard = lock(&locks, 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
     let mut python = Python::start(&server).await;
     assert_eq!(python.ask("locked").await, "True");
     assert_eq!(python.ask("acquire").await, "False");
@@ -45,23 +47,19 @@ async fn our_lock_cannot_be_taken_or_released_by_redis_py() {
     assert_eq!(python.ask("send-wait").await, "waiting");
     guard.release().await.unwrap();
     assert_eq!(python.read().await, "True");
-    assert!(lock(&locks, 2 * SECOND, true).is_locked().await.unwrap());
+    assert!(lock(&locks, 60 * SECOND, true).is_locked().await.unwrap());
     assert_eq!(python.ask("release").await, "None");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn redis_py_lease_ends_for_our_clients_too() {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
     let mut python = Python::start(&server).await;
     assert_eq!(python.ask("acquire-brief").await, "True");
-    let began = Instant::now();
-    let guard = lock(&locks, 60 * SECOND, true).acquire_within(10 * SECOND).await.unwrap().unwrap();
-    assert!(
-        began.elapsed() < 2 * SECOND,
-        "the wait should end with the lease of 1 s, not with the next poll: {:?}",
-        began.elapsed()
-    );
+    let (guard, took) = timed_slowly(lock(&locks, 60 * SECOND, true).acquire()).await;
+    assert!(took < SECOND, "the wait should end with the lease of 300 ms, not with the next poll: {took:?}");
+    let guard = guard.unwrap();
     assert_eq!(python.ask("release").await, "LockNotOwnedError");
     assert!(guard.held().await.unwrap());
 }
@@ -76,7 +74,7 @@ def stolen():
     lock.release()
 commands = {
     "acquire": lambda: lock.acquire(blocking=False),
-    "acquire-brief": lambda: (setattr(lock, "timeout", 1), lock.acquire(blocking=False))[1],
+    "acquire-brief": lambda: (setattr(lock, "timeout", 0.3), lock.acquire(blocking=False))[1],
     "send-wait": lambda: (print("waiting", flush=True), lock.acquire(blocking_timeout=10))[1],
     "locked": lock.locked,
     "release": lock.release,
@@ -115,6 +113,6 @@ impl Python {
     }
 
     async fn read(&mut self) -> String {
-        tokio::time::timeout(20 * SECOND, self.from.next_line()).await.unwrap().unwrap().unwrap()
+        tokio::time::timeout(PATIENCE, self.from.next_line()).await.unwrap().unwrap().unwrap()
     }
 }

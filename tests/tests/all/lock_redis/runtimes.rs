@@ -1,11 +1,36 @@
 //! Several runtimes of one process share its locks, and one of them ends.
 
-use tokio::runtime::{Builder, Runtime};
+use std::thread::JoinHandle;
+
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
 
 use super::*;
 
+/// A runtime that runs on one thread until it is dropped. Tokio cannot pause the clock of a runtime with workers.
+struct Runtime {
+    handle: Handle,
+    thread: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
 fn runtime() -> Runtime {
-    Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+    let (runtime, (end, ended)) = (Builder::new_current_thread().enable_all().build().unwrap(), oneshot::channel());
+    let handle = runtime.handle().clone();
+    Runtime { handle, thread: Some((end, std::thread::spawn(move || runtime.block_on(ended).unwrap()))) }
+}
+
+impl Runtime {
+    fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
+        self.handle.block_on(work)
+    }
+}
+
+impl Drop for Runtime {
+    fn drop(&mut self) {
+        let (end, thread) = self.thread.take().unwrap();
+        end.send(()).unwrap();
+        thread.join().unwrap();
+    }
 }
 
 /// Releases the lock in another process while a caller waits in this runtime. Returns how long the waiter took to acquire it.
@@ -16,20 +41,18 @@ fn notification_delay(
     meanwhile: impl FnOnce(),
 ) -> Duration {
     let guard = other.block_on(theirs.acquire()).unwrap();
-    let waiter = runtime.spawn({
+    let waiter = runtime.handle.spawn({
         let mine = mine.clone();
         async move {
-            let guard = mine.acquire().await.unwrap();
-            let acquired = Instant::now();
-            guard.release().await.unwrap();
-            acquired
+            let (guard, took) = timed_slowly(mine.acquire()).await;
+            guard.unwrap().release().await.unwrap();
+            took
         }
     });
     somebody_waits(server);
     meanwhile();
-    let released = Instant::now();
     other.block_on(guard.release()).unwrap();
-    runtime.block_on(waiter).unwrap() - released
+    runtime.block_on(waiter).unwrap()
 }
 
 #[test]
@@ -76,7 +99,7 @@ fn waiter_recovers_at_once_in_whatever_order_a_runtime_drops_its_tasks() {
         notification_delay(&server, [&theirs, &mine], [&other, &ending], || ());
         // These come between the tasks of the queue, the subscription and the connections.
         for _ in 0..round % 20 {
-            ending.spawn(async {
+            ending.handle.spawn(async {
                 let _slow = SlowDrop;
                 std::future::pending::<()>().await;
             });

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{Cache, Caches};
+use bellwether::cache::{Cache, Caches, NearLimits};
 use bellwether::error::{Error, Invalid, Unavailable, UnavailableReason};
 use bellwether::lock::Locks;
 use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Server, ServerOptions, until};
 use tokio::time::{Instant, sleep};
 
@@ -45,7 +46,7 @@ async fn near_cache_works(server: &Server, store: &Arc<dyn Store>) {
     let cache = near(store);
     cache.set("a", &1, None).await.unwrap();
     let mut counting = Counting::on(server).unwrap();
-    let end = Instant::now() + 10 * SECOND;
+    let end = Instant::now() + PATIENCE;
     loop {
         assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
         counting.restart().unwrap();
@@ -64,7 +65,9 @@ async fn near_cache_works(server: &Server, store: &Arc<dyn Store>) {
 }
 
 fn near(store: &Arc<dyn Store>) -> Cache {
-    Caches::new(store.clone()).cache("near").near(true).open().unwrap()
+    // Only an invalidation message can end a copy while a test waits.
+    let limits = NearLimits { age: 2 * PATIENCE, ..NearLimits::default() };
+    Caches::new(store.clone()).with_near_limits(limits).cache("near").near(true).open().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,7 +128,7 @@ async fn waiter_on_a_replica_acquires_the_lock_after_its_promotion() {
     }
     let waiting = tokio::spawn({
         let lock = lock.clone();
-        async move { lock.acquire_within(20 * SECOND).await }
+        async move { lock.acquire_within(PATIENCE).await }
     });
     sleep(SECOND).await;
     assert!(!waiting.is_finished());

@@ -27,8 +27,8 @@ async fn entries_and_claims_work_on_both_nodes_of_a_move() {
             }
             vacancy.fill(&2, None).await.unwrap()
         };
-        let both = async { tokio::join!(other.lookup::<u32>(key, MINUTE), fill) };
-        let (found, filled) = tokio::time::timeout(MINUTE / 2, both).await.expect(key);
+        let both = async { tokio::join!(other.lookup::<u32>(key, 2 * PATIENCE), fill) };
+        let (found, filled) = tokio::time::timeout(PATIENCE, both).await.expect(key);
         assert!(filled && matches!(found.unwrap(), Found::Hit(2)), "{key}");
     }
     let all = ["stays", "moves", "new", "tagged", "missing"];

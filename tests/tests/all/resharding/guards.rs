@@ -68,13 +68,13 @@ async fn quorum_guard_counts_no_renewal_between_the_move_of_its_key_and_that_of_
     };
     let moving = cluster.begin_move(TAG).unwrap();
     moving.move_only([keys("lock").fence()]).unwrap();
-    timeout(MINUTE, confirmed()).await.unwrap();
+    timeout(PATIENCE, confirmed()).await.unwrap();
     moving.move_keys().unwrap();
     let refusal = guard.extend(10 * MINUTE).await.unwrap_err();
     assert!(matches!(refusal, Error::Unavailable(Unavailable { why: UnavailableReason::NoQuorum, .. })), "{refusal}");
     assert!(guard.held().await.unwrap());
     moving.finish().unwrap();
-    timeout(MINUTE, confirmed()).await.unwrap();
+    timeout(PATIENCE, confirmed()).await.unwrap();
     guard.release().await.unwrap();
 }
 
@@ -109,11 +109,11 @@ async fn waiters_get_plain_locks_that_are_released_during_a_move() {
         guard.release().await.unwrap();
     }
     for (waiter, before) in [early, late, local].into_iter().zip(&guards) {
-        let guard = timeout(MINUTE, waiter).await.unwrap().unwrap().unwrap();
+        let guard = timeout(PATIENCE, waiter).await.unwrap().unwrap().unwrap();
         assert!(guard.fence() > before.fence() && guard.remaining().await.unwrap().unwrap() > 9 * MINUTE);
         guard.release().await.unwrap();
     }
-    assert!(timeout(MINUTE, several).await.unwrap().unwrap().unwrap().fence() > guards[3].fence());
+    assert!(timeout(PATIENCE, several).await.unwrap().unwrap().unwrap().fence() > guards[3].fence());
     moving.finish().unwrap();
 }
 
@@ -135,6 +135,6 @@ async fn waiters_of_ordered_locks_outlast_a_move() {
     }
     moving.finish().unwrap();
     for (waiter, before) in waiters.into_iter().zip(guards) {
-        assert!(timeout(MINUTE, waiter).await.unwrap().unwrap().unwrap().fence() > before.fence());
+        assert!(timeout(PATIENCE, waiter).await.unwrap().unwrap().unwrap().fence() > before.fence());
     }
 }

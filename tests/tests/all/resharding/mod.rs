@@ -8,6 +8,7 @@ use bellwether::lock::Locks;
 use bellwether::names::{LockKeys, LockMode, Prefix};
 use bellwether::store::{Attempt, LeaseStatus, Release, ReleaseOutcome, Renewal, Store, StoreBuilder, Token};
 use bellwether_tests::cluster::Move;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, until};
 
 use crate::attempts::{Attempts, acquire_request};

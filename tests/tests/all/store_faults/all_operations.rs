@@ -63,7 +63,7 @@ pub(crate) async fn run_all_operations_during(store: &Arc<dyn Store>, fault: imp
     let before: Vec<_> = counts.iter().map(|count| count.load(Ordering::Relaxed)).collect();
     let begin = Instant::now();
     while let Some(stuck) = counts.iter().zip(&before).position(|(count, before)| count.load(Ordering::Relaxed) <= before + 1) {
-        assert!(begin.elapsed() < RECOVERY, "operation {stuck} does not work again");
+        assert!(begin.elapsed() < PATIENCE, "operation {stuck} does not work again");
         assert!(tasks.iter().all(|task| !task.is_finished()), "a task has panicked");
         sleep(Duration::from_millis(10)).await;
     }

@@ -15,8 +15,8 @@ async fn store_follows_a_new_primary_behind_sentinels() {
     assert!(acquired(&store.acquire(&lock, &first, Some(ms(60_000))).await.unwrap()));
     assert_eq!(set.primary().unwrap().command::<String>(&["GET", lock.key()]).unwrap(), first.as_str());
     store.release(&lock, Release::of(&first)).await.unwrap();
-    assert_eq!(timeout(RECOVERY, watch.next()).await.expect("the watch was not moved to the new primary"), Notification::Doubt);
-    assert!(store.is_granted(&lock, &mut watch, RECOVERY).await);
+    assert_eq!(timeout(PATIENCE, watch.next()).await.expect("the watch was not moved to the new primary"), Notification::Doubt);
+    assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
 
     let set = Arc::new(std::sync::Mutex::new(set));
     let theirs = set.clone();
@@ -35,7 +35,7 @@ async fn store_follows_a_new_primary_behind_sentinels() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_soon_leaves_a_primary_that_was_replaced_while_it_worked() {
     // The Sentinels would reconfigure the old primary only after about 10 s.
-    const SOON: Duration = Duration::from_secs(5);
+    const LEAVES_WITHIN: Duration = Duration::from_secs(5);
     let set = tokio::task::spawn_blocking(|| Sentinel::start().unwrap()).await.unwrap();
     let store = open(&set.url()).await;
     let mut watch = store.watch(&lock("left")).await.unwrap();
@@ -52,8 +52,11 @@ async fn store_soon_leaves_a_primary_that_was_replaced_while_it_worked() {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(SOON, moved).await.expect("writes still go to the replaced primary");
-    assert_eq!(timeout(SOON, watch.next()).await.expect("the watch still uses the replaced primary"), Notification::Doubt);
+    timeout(LEAVES_WITHIN, moved).await.expect("writes still go to the replaced primary");
+    assert_eq!(
+        timeout(LEAVES_WITHIN, watch.next()).await.expect("the watch still uses the replaced primary"),
+        Notification::Doubt
+    );
     let replicas = set.replicas().unwrap();
     let old = replicas.iter().find(|server| server.announced() == old).unwrap();
     let info: String = old.command(&["INFO", "replication"]).unwrap();
@@ -83,9 +86,9 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
     moving.finish().unwrap();
     assert!(acquired(&attempt.await.unwrap().unwrap()));
     assert!(store.get_many(&keys).await.unwrap().iter().all(Option::is_some));
-    assert_eq!(timeout(RECOVERY, watch.next()).await.expect("the watch did not move with the slot"), Notification::Doubt);
+    assert_eq!(timeout(PATIENCE, watch.next()).await.expect("the watch did not move with the slot"), Notification::Doubt);
     assert_eq!(store.release(&lock, Release::of(&mover)).await.unwrap(), ReleaseOutcome::Now);
-    assert!(store.is_granted(&lock, &mut watch, RECOVERY).await, "a grant from the slot's new node was missed");
+    assert!(store.is_granted(&lock, &mut watch, PATIENCE).await, "a grant from the slot's new node was missed");
     assert_eq!(store.delete_matching(&format!("{{{}}}-", lock.key()), &Glob::any(), &|_| true).await.unwrap(), 20);
 
     // A failover replaces the primary.
@@ -93,8 +96,8 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
     let holder = token();
     assert!(acquired(&store.acquire(&lock, &holder, Some(ms(60_000))).await.unwrap()));
     assert_eq!(store.release(&lock, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Now);
-    assert_eq!(timeout(RECOVERY, watch.next()).await.expect("the watch is lost"), Notification::Doubt);
-    assert!(store.is_granted(&lock, &mut watch, RECOVERY).await, "the watch is lost");
+    assert_eq!(timeout(PATIENCE, watch.next()).await.expect("the watch is lost"), Notification::Doubt);
+    assert!(store.is_granted(&lock, &mut watch, PATIENCE).await, "the watch is lost");
 
     // A primary dies.
     let cluster = {
@@ -108,7 +111,7 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
     assert!(acquired(&store.acquire(&lock, &holder, Some(ms(60_000))).await.unwrap()));
     let mut another = store.watch(&lock).await.unwrap();
     assert_eq!(store.release(&lock, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Now);
-    assert!(store.is_granted(&lock, &mut another, RECOVERY).await);
+    assert!(store.is_granted(&lock, &mut another, PATIENCE).await);
     cluster.lock().unwrap().revive().unwrap();
     store.check().await.unwrap();
 }

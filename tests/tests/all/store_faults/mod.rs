@@ -15,6 +15,7 @@ use bellwether::names::{LockKeys, LockMode, Prefix};
 use bellwether::store::{
     Attempt, Entry, LeaseStatus, Notification, Release, ReleaseOutcome, Renewal, Store, StoreBuilder, Token,
 };
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions, until};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -31,8 +32,6 @@ const LIMIT: Duration = Duration::from_secs(1);
 
 /// Extra time for a call on a busy machine.
 const SLACK: Duration = Duration::from_millis(1500);
-
-const RECOVERY: Duration = Duration::from_secs(20);
 
 fn builder(url: &str) -> StoreBuilder {
     StoreBuilder::new(url).connect_timeout(LIMIT).response_timeout(LIMIT)
@@ -84,7 +83,7 @@ async fn recovers(store: &dyn Store, key: &str) {
     let begin = Instant::now();
     while let Err(error) = store.get(key).await {
         assert!(matches!(error, Error::Unavailable(_)), "{error}");
-        assert!(begin.elapsed() < RECOVERY, "after {RECOVERY:?} still: {error}");
+        assert!(begin.elapsed() < PATIENCE, "after {PATIENCE:?} still: {error}");
         sleep(Duration::from_millis(10)).await;
     }
 }

@@ -26,7 +26,7 @@ async fn paused_server_causes_timeouts_and_works_when_resumed() {
     // A release with the same token undoes the attempt, whether or not it arrived.
     store.release(&lock, Release::of(&token)).await.unwrap();
     assert!(!store.is_locked(&lock).await.unwrap());
-    assert!(store.is_granted(&lock, &mut watch, RECOVERY).await);
+    assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -72,9 +72,9 @@ async fn watch_survives_its_connection() {
     let lock = lock("watched");
     let mut watch = store.watch(&lock).await.unwrap();
     server.restart().unwrap();
-    let notification = timeout(RECOVERY, watch.next()).await.expect("the watch should report that it may have missed a grant");
+    let notification = timeout(PATIENCE, watch.next()).await.expect("the watch should report that it may have missed a grant");
     assert_eq!(notification, Notification::Doubt);
-    assert!(store.is_granted(&lock, &mut watch, RECOVERY).await, "the watch should be subscribed again");
+    assert!(store.is_granted(&lock, &mut watch, PATIENCE).await, "the watch should be subscribed again");
     server.kill();
     // The first watch keeps trying to reconnect, and the second one fails without waiting for it.
     let begin = Instant::now();
@@ -82,21 +82,21 @@ async fn watch_survives_its_connection() {
         if let Err(error) = store.watch(&lock).await {
             break error;
         }
-        assert!(begin.elapsed() < RECOVERY, "the watch does not notice that the server is dead");
+        assert!(begin.elapsed() < PATIENCE, "the watch does not notice that the server is dead");
     };
     assert!(matches!(&error, Error::Unavailable(Unavailable { why: UnavailableReason::Unreachable(_), .. })), "{error}");
     server.restart().unwrap();
     let begin = Instant::now();
     while store.watch(&lock).await.is_err() {
-        assert!(begin.elapsed() < RECOVERY);
+        assert!(begin.elapsed() < PATIENCE);
     }
-    assert_eq!(timeout(RECOVERY, watch.next()).await.unwrap(), Notification::Doubt);
+    assert_eq!(timeout(PATIENCE, watch.next()).await.unwrap(), Notification::Doubt);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_value_replaces_an_error_even_if_the_store_is_unavailable() {
     let server = Server::start().unwrap();
-    let herd = Herd { herd_timeout: RECOVERY, extend_timeout: RECOVERY };
+    let herd = Herd { herd_timeout: PATIENCE, extend_timeout: PATIENCE };
     let caches = Caches::new(open(&server.url()).await);
     let cache =
         caches.cache("pages").herd(herd).expire(Duration::from_millis(1)).stale_if_error(Duration::from_hours(1)).open().unwrap();
@@ -136,7 +136,7 @@ async fn scripts_that_were_flushed_are_loaded_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_uses_three_connections_for_any_number_of_calls() {
     let server = Server::start().unwrap();
-    let store = builder(&server.url()).response_timeout(RECOVERY).open().await.unwrap();
+    let store = builder(&server.url()).response_timeout(PATIENCE).open().await.unwrap();
     let locks: Vec<_> = (0..100).map(|number| lock(&format!("many-{number}"))).collect();
     let watches = join_all(locks.iter().map(|lock| store.watch(lock))).await;
     // A request for a lock beside one for an entry opens the connection for locks.

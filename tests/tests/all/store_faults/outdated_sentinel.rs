@@ -85,7 +85,7 @@ async fn replaced_primary_is_not_used_again_even_if_a_sentinel_names_it() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(RECOVERY, left).await.expect("writes still go to the replaced primary");
+    timeout(PATIENCE, left).await.expect("writes still go to the replaced primary");
     for number in 1..=TIMES {
         new.command::<u64>(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
         assert!(written(number).await, "write {number} went to the replaced primary again");

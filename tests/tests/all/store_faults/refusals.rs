@@ -67,7 +67,7 @@ async fn tls_connection_requires_certificates_on_both_sides() {
     let store = open(&server.url()).await;
     let lock = lock("encrypted");
     let mut watch = store.watch(&lock).await.unwrap();
-    assert!(store.is_granted(&lock, &mut watch, RECOVERY).await);
+    assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
     // Neither the client nor the server trusts the other without a certificate.
     let host = format!("rediss://127.0.0.1:{}", server.port());
     let error = refused(&host).await;
@@ -95,7 +95,7 @@ async fn replica_is_read_only() {
     assert_eq!(store.get("key").await.unwrap(), None);
     let locks = Locks::new(store);
     let acquire = async |wait| locks.lock("lock").acquire_with(wait).await;
-    let why = outage(timeout(RECOVERY, acquire(Wait::UpTo(LIMIT))).await.unwrap());
+    let why = outage(timeout(PATIENCE, acquire(Wait::UpTo(LIMIT))).await.unwrap());
     assert!(is_read_only(&why), "{why:?}");
     // The promotion has the same effect as a host name that now leads to the new primary.
     replica.command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
@@ -166,7 +166,7 @@ async fn full_store_still_renews_and_grants_shared_locks() {
         assert_eq!(renew(&lock, &token(), Some(ms(90_000))).await, LeaseStatus::No);
         assert_eq!(store.release(&lock, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Now);
         // The new holder confirms the grant.
-        let granted = timeout(RECOVERY, watch.next()).await.unwrap();
+        let granted = timeout(PATIENCE, watch.next()).await.unwrap();
         assert!(matches!(&granted, Notification::Granted { token, .. } if *token == waiter), "{granted:?}");
         assert_eq!(renew(&writer, &waiter, None).await, LeaseStatus::Unlimited);
         assert_eq!(

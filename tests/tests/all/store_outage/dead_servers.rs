@@ -2,14 +2,16 @@
 
 use super::*;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn killed_server_costs_one_failure_and_is_used_again_soon() {
     let mut server = Server::start().unwrap();
     let store = open(&server.url()).await;
     for _ in 0..2 {
         server.kill();
-        let took = all_fail(&*store, "key").await;
-        assert!(took < LIMIT, "200 calls took {took:?}");
+        let (first, took) = timed_slowly(store.get("key")).await;
+        outage(first);
+        assert!(took < LIMIT, "the first call took {took:?}");
+        all_fail_at_once(&*store, "key");
         let UnavailableReason::Unreachable(why) = outage(store.get("key").await) else {
             panic!("the store is unavailable for another reason")
         };
@@ -22,16 +24,15 @@ async fn killed_server_costs_one_failure_and_is_used_again_soon() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn paused_server_costs_one_timeout() {
     let server = Server::start().unwrap();
     let store = open(&server.url()).await;
     server.pause().unwrap();
-    let begun = Instant::now();
-    assert_eq!(outage(store.get("key").await), UnavailableReason::TimedOut(LIMIT));
-    assert!(begun.elapsed() < LIMIT + SLACK / 2, "{:?}", begun.elapsed());
-    let took = all_fail(&*store, "key").await;
-    assert!(took < LIMIT, "200 calls took {took:?}");
+    let (first, took) = timed(store.get("key")).await;
+    assert_eq!(outage(first), UnavailableReason::TimedOut(LIMIT));
+    assert!(took < LIMIT + SLACK / 2, "{took:?}");
+    all_fail_at_once(&*store, "key");
     let UnavailableReason::Unreachable(why) = outage(store.get("key").await) else {
         panic!("the store is unavailable for another reason")
     };
@@ -85,7 +86,7 @@ async fn paused_writes_cost_one_timeout_and_reads_continue() {
     assert_eq!(store.get("key").await.unwrap(), None, "a write that has failed should not be carried out later");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn dead_cluster_node_does_not_affect_calls_to_other_nodes() {
     let mut cluster = Cluster::start_without_replicas().unwrap();
     for node in cluster.nodes() {
@@ -98,20 +99,23 @@ async fn dead_cluster_node_does_not_affect_calls_to_other_nodes() {
     store.set(&entry(&alive), None).await.unwrap();
     let node = cluster.nodes_mut().iter_mut().find(|node| node.port() == dead).unwrap();
     node.kill();
-    let begun = Instant::now();
-    outage(store.get("dead").await);
-    assert!(begun.elapsed() < LIMIT + SLACK, "{:?}", begun.elapsed());
-    let begun = Instant::now();
-    let took = all_fail(&*store, "dead").await;
-    assert!(took < LIMIT, "200 calls took {took:?}");
-    for _ in 0..50 {
-        assert!(store.get(&alive).await.unwrap().is_some());
-    }
-    assert!(begun.elapsed() < LIMIT + SLACK, "{:?}", begun.elapsed());
+    let (first, took) = timed(store.get("dead")).await;
+    outage(first);
+    assert!(took < LIMIT + SLACK, "{took:?}");
+    all_fail_at_once(&*store, "dead");
+    let ((), took) = timed_slowly(async {
+        for _ in 0..50 {
+            assert!(store.get(&alive).await.unwrap().is_some());
+        }
+    })
+    .await;
+    assert!(took < LIMIT + SLACK, "{took:?}");
     let node = cluster.nodes_mut().iter_mut().find(|node| node.port() == dead).unwrap();
     node.restart().unwrap();
-    let took = wait_until_available(&*store, "dead").await;
-    assert!(took < BACK + SLACK, "the store was available again only after {took:?}");
+    // A node serves 2 s after its start, and the store must have noticed it sooner.
+    until("the node to serve", || Ok(node.command::<String>(&["CLUSTER", "INFO"])?.contains("cluster_state:ok").then_some(())))
+        .unwrap();
+    store.get("dead").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -139,11 +143,11 @@ async fn unreachable_address_that_a_cluster_announces_is_explained() {
 async fn paused_writes_are_noticed_if_all_callers_give_up_early() {
     let server = Server::start().unwrap();
     let store = open(&server.url()).await;
-    server.command::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
+    server.command::<()>(&["CLIENT", "PAUSE", "600000", "WRITE"]).unwrap();
     let (begun, entry) = (Instant::now(), entry("key"));
     let is_refused = |set: Result<(), Error>| outage(set).to_string().contains("holds back writes");
     while !tokio::time::timeout(LIMIT / 20, store.set(&entry, None)).await.is_ok_and(is_refused) {
-        assert!(begun.elapsed() < 10 * LIMIT, "writes never fail at once");
+        assert!(begun.elapsed() < PATIENCE, "writes never fail at once");
     }
 }
 

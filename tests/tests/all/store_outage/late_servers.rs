@@ -37,14 +37,14 @@ async fn works(store: &dyn Store, copies: &Copies) {
     let mut watch = loop {
         match store.watch(&lock).await {
             Ok(watch) => break watch,
-            Err(error) => assert!(begun.elapsed() < 10 * BACK, "{error}"),
+            Err(error) => assert!(begun.elapsed() < PATIENCE, "{error}"),
         }
     };
-    assert!(store.is_granted(&lock, &mut watch, 10 * BACK).await);
+    assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
     store.set(&entry("key"), None).await.unwrap();
     store.check().await.unwrap();
     while !copies.trusts.load(Ordering::Relaxed) {
-        assert!(begun.elapsed() < 10 * BACK, "invalidation messages never start");
+        assert!(begun.elapsed() < PATIENCE, "invalidation messages never start");
         sleep(Duration::from_millis(10)).await;
     }
 }
@@ -56,8 +56,7 @@ async fn store_works_once_its_server_starts() {
     builder(&server.url()).open().await.unwrap_err();
     let (store, copies) = (open_lazily(&server.url()).await.unwrap(), Arc::new(Copies::default()));
     let _tracking = store.track("", copies.clone()).unwrap();
-    let took = all_fail(&*store, "key").await;
-    assert!(took < LIMIT, "200 calls took {took:?}");
+    all_fail_at_once(&*store, "key");
     server.restart().unwrap();
     let took = wait_until_available(&*store, "key").await;
     assert!(took < BACK, "the store was available again only after {took:?}");
@@ -92,8 +91,7 @@ async fn store_works_once_its_cluster_starts() {
     cluster.nodes_mut().iter_mut().for_each(Server::kill);
     let (store, copies) = (open_lazily(&cluster.url()).await.unwrap(), Arc::new(Copies::default()));
     let _tracking = store.track("", copies.clone()).unwrap();
-    let took = all_fail(&*store, "key").await;
-    assert!(took < LIMIT, "200 calls took {took:?}");
+    all_fail_at_once(&*store, "key");
     cluster.revive().unwrap();
     let took = wait_until_available(&*store, "key").await;
     assert!(took < BACK, "the store was available again only after {took:?}");

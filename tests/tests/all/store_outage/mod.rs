@@ -8,7 +8,9 @@ use bellwether::clock::Millis;
 use bellwether::error::{Unavailable, UnavailableReason};
 use bellwether::names::{LockKeys, Prefix};
 use bellwether::store::{Attempt, Entry, Release, ReleaseOutcome, Store, StoreBuilder, Token};
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
 mod dead_servers;
@@ -19,6 +21,7 @@ mod slow_links;
 mod temporary_states;
 
 use crate::attempts::Attempts;
+use crate::stepped_clock::{timed, timed_slowly};
 
 /// The response timeout.
 const LIMIT: Duration = Duration::from_secs(1);
@@ -56,16 +59,17 @@ fn outage<T: std::fmt::Debug>(outcome: Result<T, Error>) -> UnavailableReason {
     }
 }
 
-/// Makes many failing calls, one after the other, and returns how long they took together.
-async fn all_fail(store: &dyn Store, key: &str) -> Duration {
-    let begun = Instant::now();
-    for _ in 0..50 {
-        outage(store.get(key).await);
-        outage(store.set(&entry(key), None).await);
-        outage(store.delete(&[key.to_owned()]).await);
-        outage(store.get_many(&[key.to_owned()]).await);
+/// Makes many calls, which all have to fail at their first poll. So none has waited for a connection, a reply or a timer.
+fn all_fail_at_once(store: &dyn Store, key: &str) {
+    fn at_once<T>(call: impl Future<Output = T>) -> T {
+        tokio::task::unconstrained(call).now_or_never().expect("a call waits for a server that is known to be down")
     }
-    begun.elapsed()
+    for _ in 0..50 {
+        outage(at_once(store.get(key)));
+        outage(at_once(store.set(&entry(key), None)));
+        outage(at_once(store.delete(&[key.to_owned()])));
+        outage(at_once(store.get_many(&[key.to_owned()])));
+    }
 }
 
 /// Waits until entries can be read again, and returns how long that took.
@@ -73,7 +77,7 @@ async fn wait_until_available(store: &dyn Store, key: &str) -> Duration {
     let begun = Instant::now();
     while let Err(error) = store.get(key).await {
         assert!(matches!(error, Error::Unavailable(_)), "{error}");
-        assert!(begun.elapsed() < 10 * BACK, "still: {error}");
+        assert!(begun.elapsed() < PATIENCE, "still: {error}");
         sleep(Duration::from_millis(10)).await;
     }
     begun.elapsed()

@@ -54,6 +54,8 @@ async fn value_that_is_too_large_for_the_link_is_no_outage() {
     proxy.throttle(300_000);
     assert_eq!(outage(store.get("key").await), UnavailableReason::TimedOut(LIMIT));
     assert_eq!(store.get("other").await.unwrap(), None);
+    // The whole reply would now take much longer than the test waits.
+    proxy.throttle(50_000);
     until("the rest of the reply to be dropped", || Ok((!proxy.connections()[0]).then_some(()))).unwrap();
 }
 

@@ -1,7 +1,5 @@
 //! Servers that answer but cannot serve requests for the moment.
 
-use bellwether_tests::wait::PATIENCE;
-
 use super::*;
 
 /// Opens a store with a long response timeout.
@@ -17,19 +15,21 @@ fn later(after: Duration, action: impl FnOnce() + Send + 'static) -> std::thread
     })
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn replica_that_becomes_the_primary_is_waited_for() {
     let primary = Server::start().unwrap();
     let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap();
     let (store, impatient_store) = (store_with_long_timeout(&replica.url()).await, open(&replica.url()).await);
     // The first call waits until its timeout. Later ones fail at once with the same error.
     outage(impatient_store.set(&entry("key"), None).await);
-    let begun = Instant::now();
-    for _ in 0..20 {
-        outage(impatient_store.set(&entry("key"), None).await);
-        assert_eq!(impatient_store.get("key").await.unwrap(), None, "a replica should serve reads");
-    }
-    assert!(begun.elapsed() < LIMIT, "{:?}", begun.elapsed());
+    let ((), took) = timed_slowly(async {
+        for _ in 0..20 {
+            outage(impatient_store.set(&entry("key"), None).await);
+            assert_eq!(impatient_store.get("key").await.unwrap(), None, "a replica should serve reads");
+        }
+    })
+    .await;
+    assert!(took < LIMIT, "{took:?}");
     let replica = Arc::new(replica);
     let theirs = replica.clone();
     let promoted = later(3 * LIMIT, move || theirs.command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap());
@@ -59,24 +59,31 @@ async fn host_name_that_still_leads_to_the_old_primary_is_waited_for() {
     moved.join().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn server_that_loads_its_data_is_waited_for_once() {
-    let config = ServerOptions::default().with(&["enable-debug-command", "local"]).with(&["key-load-delay", "1000"]);
+    let config = ServerOptions::default()
+        .with(&["enable-debug-command", "local"])
+        .with(&["key-load-delay", "20000"])
+        .with(&["rdbcompression", "no"]);
     let server = Server::start_with(config.with(&["loading-process-events-interval-bytes", "1024"])).unwrap();
     let (store, impatient_store) = (store_with_long_timeout(&server.url()).await, open(&server.url()).await);
-    let entries: Vec<_> = (0..3000).map(|n| entry(&format!("key-{n}"))).collect();
+    // The server answers after each of these, and would need a minute for all.
+    let entries: Vec<_> = (0..3000).map(|n| Entry { key: format!("key-{n}"), bytes: vec![b'x'; 1024].into() }).collect();
     store.set_many(&entries, None).await.unwrap();
     let mut connection = server.connection().unwrap();
     let mut reloading = server.connection().unwrap();
-    // That takes 3 s, and several times as long on a busy machine.
     reloading.set_read_timeout(Some(PATIENCE)).unwrap();
     let reload = later(Duration::ZERO, move || redis::cmd("DEBUG").arg("RELOAD").exec(&mut reloading).unwrap());
     until("the server to load its data", || Ok(redis::cmd("PING").query::<String>(&mut connection).err())).unwrap();
     assert!(matches!(outage(impatient_store.get("key-1").await), UnavailableReason::Passing(_)));
-    let begun = Instant::now();
-    outage(impatient_store.get("key-1").await);
-    assert!(begun.elapsed() < LIMIT / 2, "{:?}", begun.elapsed());
-    assert!(store.get("key-1").await.unwrap().is_some());
+    let (second, took) = timed_slowly(impatient_store.get("key-1")).await;
+    outage(second);
+    assert!(took < LIMIT / 2, "{took:?}");
+    let (value, ()) = tokio::join!(store.get("key-1"), async {
+        sleep(2 * LIMIT).await;
+        server.command::<()>(&["CONFIG", "SET", "key-load-delay", "0"]).unwrap();
+    });
+    assert!(value.unwrap().is_some());
     reload.join().unwrap();
 }
 

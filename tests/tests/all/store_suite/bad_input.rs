@@ -6,7 +6,7 @@ use bellwether::lock::{Guard, LockHandle, Locks, Quorum};
 use super::*;
 
 /// A lease that soon ends, but is long enough for a busy machine to hand the lock over first.
-const BRIEF: Duration = Duration::from_millis(500);
+const BRIEF: Duration = Duration::from_secs(2);
 
 fn brief<L>(lock: LockHandle<L>) -> LockHandle<L> {
     lock.lease(BRIEF).renew(false).retry(BRIEF / 2)
@@ -54,11 +54,8 @@ pub(crate) async fn expired_lock_is_not_adopted(store: Shared, name: &str) {
     let locks = Locks::new(store);
     let lock = brief(locks.lock(name));
     let token = take(&lock).await.hand_over().await.unwrap();
-    let end = Instant::now() + Duration::from_secs(10);
-    while lock.is_locked().await.unwrap() {
-        assert!(Instant::now() < end, "a lease of {BRIEF:?} still runs");
-        sleep(Duration::from_millis(5)).await;
-    }
+    outlast(BRIEF.as_millis().try_into().unwrap()).await;
+    assert!(!lock.is_locked().await.unwrap(), "a lease of {BRIEF:?} still runs");
     assert!(is_lost(&lock.adopt(&token).await));
     let next = take(&locks.lock(name)).await;
     assert!(is_lost(&lock.adopt(&token).await));

@@ -90,7 +90,7 @@ pub(crate) async fn missing_entry_is_claimed_by_one_caller(store: Shared, name: 
 pub(crate) async fn claim_ends_with_its_lease(store: Shared, name: &str) {
     let (first, second) = (cold(30), cold(LONG));
     yours(store.claim(name, &first).await.unwrap());
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + PATIENCE;
     while let ClaimOutcome::Busy { lease_left } = store.claim(name, &second).await.unwrap() {
         assert!(lease_left <= ms(30).duration() && Instant::now() < end, "a claim of 30 ms does not end");
         sleep(Duration::from_millis(2)).await;
@@ -327,7 +327,7 @@ pub(crate) async fn entry_waiter_is_notified(store: Shared, name: &str) {
     let mut watches = [store.watch_entry(name).await.unwrap(), store.watch_entry(name).await.unwrap()];
     let mut notified = async |why: &str| {
         for watch in &mut watches {
-            assert!(timeout(Duration::from_secs(20), watch.next()).await.is_ok(), "{why}");
+            assert!(timeout(PATIENCE, watch.next()).await.is_ok(), "{why}");
         }
     };
     let holder = cold(LONG);

@@ -23,11 +23,8 @@ pub(crate) async fn entries_are_kept(store: Shared, name: &str) {
 
 pub(crate) async fn entries_expire(store: Shared, name: &str) {
     store.set(&entry(name, "brief"), Some(ms(20))).await.unwrap();
-    let end = Instant::now() + Duration::from_secs(10);
-    while store.exists(name).await.unwrap() {
-        assert!(Instant::now() < end, "an entry with 20 ms to live does not expire");
-        sleep(Duration::from_millis(5)).await;
-    }
+    outlast(20).await;
+    assert!(!store.exists(name).await.unwrap(), "an entry with 20 ms to live does not expire");
     assert_eq!(store.get(name).await.unwrap(), None);
     assert_eq!(store.ttl(name).await.unwrap(), Ttl::Absent);
     assert_eq!(store.delete(&[name.to_owned()]).await.unwrap(), 0);

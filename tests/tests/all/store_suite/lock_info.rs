@@ -183,7 +183,7 @@ pub(crate) async fn broken_lock_goes_to_the_first_waiter(store: Shared, name: &s
     let fingerprint = &holder.holders[0].fingerprint;
     let broken = store.break_lock(&lock, fingerprint).await.unwrap();
     let BreakOutcome::Yes { fence: raised, handed_on: true } = broken else { panic!("{broken:?}") };
-    match timeout(Duration::from_secs(10), watch.next()).await.unwrap() {
+    match timeout(PATIENCE, watch.next()).await.unwrap() {
         Notification::Granted { token, fence } => assert!(token == waiters[0] && fence > raised),
         Notification::Doubt => panic!("the watch reports a missed notification"),
     }
@@ -241,11 +241,8 @@ pub(crate) async fn lock_info_lists_all_holders_of_a_shared_lock(store: Shared, 
     // The lease of one holder ends, and the other one releases.
     takes(&store, &three, &token(), 50).await.unwrap();
     let last = takes(&store, &three, &two, LONG).await.unwrap();
-    let end = Instant::now() + Duration::from_secs(10);
-    while store.sight(&three).await.unwrap().unwrap().count > 1 {
-        assert!(Instant::now() < end, "a lease of 50 ms does not end");
-        sleep(Duration::from_millis(5)).await;
-    }
+    outlast(50).await;
+    assert!(store.sight(&three).await.unwrap().unwrap().count <= 1, "a lease of 50 ms does not end");
     let holder = holder(&store, &three).await;
     assert_eq!((holder.part, holder.fence), (HolderAccess::Permit, Some(last)));
     assert_eq!(release_lock(&store, &three, &two).await, ReleaseOutcome::Now);
@@ -399,18 +396,14 @@ async fn fence_outlasts_the_lock_however_long_it_is_held() {
 async fn lock_info_ignores_foreign_entries_of_a_shared_lock() {
     let store = opened(&SERVER.url()).await;
     let three = permit("sightings-strange", 3);
-    takes(&store, &three, &token(), 300).await.unwrap();
+    takes(&store, &three, &token(), 9_000).await.unwrap();
     for other_data in ["x", "", "p\u{1b}[31m"] {
         SERVER.command::<()>(&["ZADD", three.key(), "9999999999999", other_data]).unwrap();
     }
     let seen = seen(&store, &three).await;
     assert_eq!((seen.holders.len(), seen.count), (2, 4), "only entries that look like permits should be counted: {seen:?}");
     SERVER.command::<()>(&["DEL", three.key()]).unwrap();
-    let end = Instant::now() + Duration::from_secs(10);
-    while SERVER.command::<i64>(&["EXISTS", three.fences()]).unwrap() > 0 {
-        assert!(Instant::now() < end, "the fences of holders do not expire");
-        sleep(Duration::from_millis(5)).await;
-    }
+    assert!(expires_soon(three.fences()), "the fences of holders do not expire");
     let endless = permit("sightings-endless", 3);
     let token = token();
     fence(store.acquire(&endless, &token, None).await.unwrap());

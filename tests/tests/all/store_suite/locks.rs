@@ -82,11 +82,8 @@ pub(crate) async fn release_reports_whether_the_lock_was_held(store: Shared, nam
 pub(crate) async fn lease_ends(store: Shared, name: &str) {
     let (lock, mine, theirs) = (lock(name), token(), token());
     let first = fence(store.acquire(&lock, &mine, Some(ms(30))).await.unwrap());
-    let end = Instant::now() + Duration::from_secs(10);
-    while store.is_locked(&lock).await.unwrap() {
-        assert!(Instant::now() < end, "a lease of 30 ms does not end");
-        sleep(Duration::from_millis(5)).await;
-    }
+    outlast(30).await;
+    assert!(!store.is_locked(&lock).await.unwrap(), "a lease of 30 ms does not end");
     assert_eq!(store.holding(&lock, &mine).await.unwrap(), LeaseStatus::No);
     assert_eq!(store.extend(&lock, &mine, ms(LONG)).await.unwrap(), LeaseStatus::No);
     assert_eq!(store.adopt(&lock, &mine, &token()).await.unwrap(), None);

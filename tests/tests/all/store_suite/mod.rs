@@ -13,6 +13,7 @@ use bellwether::store::{
     self, AcquireRequest, Attempt, Entry, LeaseStatus, Notification, QueueMode, Release, ReleaseOutcome, Renewal, Store,
     StoreBuilder, Token, Ttl, Watch,
 };
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -212,8 +213,21 @@ async fn has_no_notification(watch: &mut Watch) -> bool {
     timeout(Duration::from_millis(50), watch.next()).await.is_err()
 }
 
-/// Shortens a lease that had to last until others were waiting.
-async fn shorten_lease(store: &Shared, lock: &LockKeys, holder: &Token) {
+/// Waits until a lease or an expiry of this many milliseconds must have ended. A busy machine only makes the wait longer.
+async fn outlast(millis: u64) {
+    const ROUNDING: u64 = 10;
+    sleep(Duration::from_millis(millis + ROUNDING)).await;
+}
+
+/// Whether a key of the single server is gone within 10 s.
+fn expires_soon(key: &str) -> bool {
+    matches!(SERVER.command(&["PTTL", key]).unwrap(), -2_i64 | 0..=10_000)
+}
+
+/// Shortens a lease that had to last until others were waiting, and lets it end.
+async fn let_lease_end(store: &Shared, lock: &LockKeys, holder: &Token) {
     let renewal = Renewal { lock: lock.clone(), token: holder.clone(), lease: Some(ms(30)) };
     let [Ok(LeaseStatus::Left(_))] = store.renew(&[renewal]).await[..] else { panic!("the lock is lost") };
+    outlast(30).await;
+    assert!(!store.is_locked(lock).await.unwrap(), "a lease of 30 ms does not end");
 }

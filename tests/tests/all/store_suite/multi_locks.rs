@@ -64,13 +64,9 @@ pub(crate) async fn multi_lock_without_a_lease_lasts(store: Shared, name: &str) 
 
 pub(crate) async fn multi_lock_overtakes_waiters_unless_fair(store: Shared, name: &str) {
     let (locks, mine, holder) = (three(name), token(), token());
-    fence(store.acquire(&locks[1], &holder, Some(ms(50))).await.unwrap());
+    fence(store.acquire(&locks[1], &holder, Some(ms(LONG))).await.unwrap());
     let waiter = store.queue(&locks[1]).await;
-    let end = Instant::now() + Duration::from_secs(10);
-    while store.is_locked(&locks[1]).await.unwrap() {
-        assert!(Instant::now() < end);
-        sleep(Duration::from_millis(5)).await;
-    }
+    let_lease_end(&store, &locks[1], &holder).await;
     assert!(matches!(all(&store, &locks, &mine, true).await, AttemptAll::Busy { first: 1, .. }));
     assert!(matches!(all(&store, &locks, &mine, false).await, AttemptAll::Acquired { .. }));
     assert!(
@@ -106,7 +102,7 @@ pub(crate) async fn multi_locks_take_turns(store: Shared, name: &str) {
     });
     let turns: Vec<_> = turns.collect();
     for turn in turns {
-        timeout(Duration::from_mins(1), turn).await.unwrap().unwrap();
+        timeout(PATIENCE, turn).await.unwrap().unwrap();
     }
 }
 

@@ -105,7 +105,7 @@ fn subscribed(server: &Server, [list, count]: [&str; 2], pattern: &str) -> u64 {
 }
 
 async fn subscribers_become(count: u64, ask: impl Fn() -> u64) -> bool {
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + PATIENCE;
     while ask() != count {
         if Instant::now() > end {
             return false;

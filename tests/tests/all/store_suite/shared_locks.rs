@@ -7,8 +7,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::*;
 
-const SOON: Duration = Duration::from_secs(10);
-
 const JOINS: QueueMode = QueueMode { joins: true, fair: true, brief: true };
 
 fn keys(name: &str, share: LockMode) -> LockKeys {
@@ -42,7 +40,7 @@ pub(crate) async fn release_lock(store: &Shared, lock: &LockKeys, token: &Token)
 }
 
 pub(crate) async fn granted(watch: &mut Watch) -> (Token, u64) {
-    match timeout(SOON, watch.next()).await.unwrap() {
+    match timeout(PATIENCE, watch.next()).await.unwrap() {
         Notification::Granted { token, fence } => (token, fence),
         Notification::Doubt => panic!("the watch reports a missed notification"),
     }
@@ -74,11 +72,8 @@ pub(crate) async fn permits_are_counted_and_come_back(store: Shared, name: &str)
     assert!(takes(&store, &two, &a, 50).await.is_some() && takes(&store, &two, &b, LONG).await.is_some());
     assert!(takes(&store, &permit(name, 3), &c, LONG).await.is_some(), "each client should apply its own number of permits");
     assert_eq!(takes(&store, &two, &token(), LONG).await, None);
-    let end = Instant::now() + SOON;
-    while store.holders(&two).await.unwrap() > 2 {
-        assert!(Instant::now() < end, "a lease of 50 ms does not end");
-        sleep(Duration::from_millis(5)).await;
-    }
+    outlast(50).await;
+    assert!(store.holders(&two).await.unwrap() <= 2, "a lease of 50 ms does not end");
     assert_eq!(store.holding(&two, &a).await.unwrap(), LeaseStatus::No);
     assert_eq!(store.renew(&[renewal(&two, &a)]).await.pop().unwrap().unwrap(), LeaseStatus::No);
     assert_eq!(release_lock(&store, &two, &a).await, ReleaseOutcome::NotHeld);
@@ -154,12 +149,7 @@ pub(crate) async fn ended_shared_lease_grants_the_lock_to_the_first_waiter(store
     takes(&store, &one, &holder, LONG).await.unwrap();
     let mut watch = store.watch(&one).await.unwrap();
     let (first, second) = (waits(&store, &one, LONG).await, waits(&store, &one, LONG).await);
-    shorten_lease(&store, &one, &holder).await;
-    let end = Instant::now() + SOON;
-    while store.is_locked(&one).await.unwrap() {
-        assert!(Instant::now() < end);
-        sleep(Duration::from_millis(5)).await;
-    }
+    let_lease_end(&store, &one, &holder).await;
     assert!(
         matches!(store.attempt(&one, &second, JOINS).await.unwrap(), Attempt::Busy { .. }),
         "the first waiter should get the lock"
@@ -208,7 +198,7 @@ pub(crate) async fn readers_and_writers_take_turns(store: Shared, name: &str) {
     });
     let turns: Vec<_> = turns.collect();
     for turn in turns {
-        timeout(6 * SOON, turn).await.unwrap().unwrap();
+        timeout(PATIENCE, turn).await.unwrap().unwrap();
     }
     locks.wait_idle().await;
     others.wait_idle().await;
@@ -222,25 +212,18 @@ async fn dead_waiter_does_not_delay_others() {
     takes(&store, &reader, &holder, LONG).await.unwrap();
     waits(&dead, &writer, 200).await;
     let behind = token();
-    let end = Instant::now() + SOON;
-    while takes(&store, &reader, &behind, LONG).await.is_none() {
-        assert!(Instant::now() < end, "a place of 200 ms does not expire");
-        sleep(Duration::from_millis(5)).await;
-    }
+    outlast(200).await;
+    assert!(takes(&store, &reader, &behind, LONG).await.is_some(), "a place of 200 ms does not expire");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_waiter_leaves_no_permanent_key() {
     let store = opened(&SERVER.url()).await;
     let one = permit("shared-left", 1);
-    takes(&store, &one, &token(), 100).await.unwrap();
+    takes(&store, &one, &token(), 9_000).await.unwrap();
     waits(&store, &one, 150).await;
-    let end = Instant::now() + SOON;
     for key in [one.key(), one.queue(), one.alive()] {
-        while SERVER.command::<i64>(&["EXISTS", key]).unwrap() > 0 {
-            assert!(Instant::now() < end, "{key} is still there");
-            sleep(Duration::from_millis(5)).await;
-        }
+        assert!(expires_soon(key), "{key} stays");
     }
     let left = SERVER.command::<i64>(&["PTTL", one.fence()]).unwrap();
     assert!((240_000..=300_000 + LONG.cast_signed()).contains(&left), "the fence should last five minutes longer: {left} ms");

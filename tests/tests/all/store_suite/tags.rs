@@ -138,7 +138,7 @@ pub(crate) async fn entry_is_discarded_only_if_it_is_unchanged(store: Shared, na
     let bid = ClaimRequest { claim: Claim::random().unwrap(), lease: ms(LONG), cold: false, early: 0, seen: None };
     assert!(matches!(store.claim(name, &bid).await.unwrap(), ClaimOutcome::Yours { stale: Some(_) }));
     store.discard(name, &due.bytes).await.unwrap();
-    assert!(timeout(Duration::from_secs(20), watch.next()).await.is_ok());
+    assert!(timeout(PATIENCE, watch.next()).await.is_ok());
     assert_eq!(store.get(name).await.unwrap(), None);
     for bytes in ["", "plain", "another program's text, which is as long as a header would be, or longer"] {
         store.set(&entry(name, bytes), None).await.unwrap();

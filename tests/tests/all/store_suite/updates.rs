@@ -101,7 +101,7 @@ pub(super) async fn update_ends_a_computation_and_wakes_its_waiters(store: Share
         sleep(Duration::from_millis(50)).await;
         updating.increment("k", 1, None).await
     };
-    let (found, sum) = tokio::join!(timeout(Duration::from_secs(20), waiting.lookup("k", HOUR)), increment);
+    let (found, sum) = tokio::join!(timeout(PATIENCE, waiting.lookup("k", HOUR)), increment);
     assert!(matches!((found, sum), (Ok(Ok(Found::Hit(1))), Ok(1))));
     assert_eq!(vacancy.fill(&9, None).await, Ok(false));
 

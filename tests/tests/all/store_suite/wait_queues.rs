@@ -2,8 +2,6 @@
 
 use super::*;
 
-const SOON: Duration = Duration::from_secs(10);
-
 const JOINS: QueueMode = QueueMode { joins: true, fair: false, brief: true };
 const FAIR: QueueMode = QueueMode { joins: true, fair: true, brief: true };
 
@@ -15,7 +13,7 @@ fn busy(attempt: Attempt) -> u64 {
 }
 
 async fn granted(watch: &mut Watch) -> (Token, u64) {
-    match timeout(SOON, watch.next()).await.unwrap() {
+    match timeout(PATIENCE, watch.next()).await.unwrap() {
         Notification::Granted { token, fence } => (token, fence),
         Notification::Doubt => panic!("the watch reports a missed notification"),
     }
@@ -53,12 +51,7 @@ pub(crate) async fn fair_attempt_does_not_overtake_waiters(store: Shared, name: 
     let mut watch = store.watch(&lock).await.unwrap();
     let attempt = async |token, queueing| store.attempt(&lock, &acquire_request(token, Some(ms(LONG))), queueing).await.unwrap();
     busy(attempt(&a, FAIR).await);
-    shorten_lease(&store, &lock, &holder).await;
-    let end = Instant::now() + SOON;
-    while store.is_locked(&lock).await.unwrap() {
-        assert!(Instant::now() < end);
-        sleep(Duration::from_millis(5)).await;
-    }
+    let_lease_end(&store, &lock, &holder).await;
     // The lock is free, and the fair attempt of another client grants it to the first waiter.
     busy(attempt(&b, QueueMode { joins: false, ..FAIR }).await);
     assert_eq!(granted(&mut watch).await.0, a);
@@ -151,12 +144,12 @@ pub(crate) async fn grant_has_a_short_lease_until_it_is_confirmed(store: Shared,
         let holder = token();
         fence(store.acquire(&lock, &holder, Some(ms(LONG))).await.unwrap());
         let mut watch = store.watch(&lock).await.unwrap();
-        let next = AcquireRequest { kept: ms(300), ..acquire_request(&token(), lease) };
+        let next = AcquireRequest { kept: ms(LONG / 4), ..acquire_request(&token(), lease) };
         busy(store.attempt(&lock, &next, JOINS).await.unwrap());
         release_lock(&store, &lock, &holder).await;
         granted(&mut watch).await;
         let brief = left(store.holding(&lock, &next.token).await.unwrap());
-        assert!(brief <= Duration::from_millis(300), "{brief:?}");
+        assert!(brief <= ms(LONG / 4).duration(), "{brief:?}");
         let renewal = Renewal { lock: lock.clone(), token: next.token.clone(), lease };
         let confirmed = store.renew(&[renewal]).await.pop().unwrap().unwrap();
         match (lease, confirmed, store.holding(&lock, &next.token).await.unwrap()) {
@@ -173,11 +166,11 @@ pub(crate) async fn grant_has_a_short_lease_until_it_is_confirmed(store: Shared,
 pub(crate) async fn ended_lease_is_noticed_by_the_next_attempt(store: Shared, name: &str) {
     let (lock, waiter) = (lock(name), token());
     fence(store.acquire(&lock, &token(), Some(ms(30))).await.unwrap());
-    let end = Instant::now() + SOON;
-    while matches!(store.attempt(&lock, &acquire_request(&waiter, None), FAIR).await.unwrap(), Attempt::Busy { .. }) {
-        assert!(Instant::now() < end, "a lease of 30 ms does not end");
-        sleep(Duration::from_millis(5)).await;
-    }
+    outlast(30).await;
+    assert!(
+        !matches!(store.attempt(&lock, &acquire_request(&waiter, None), FAIR).await.unwrap(), Attempt::Busy { .. }),
+        "a lease of 30 ms does not end"
+    );
     release_lock(&store, &lock, &waiter).await;
     assert!(!store.is_locked(&lock).await.unwrap(), "the waiter should have no place after its release");
 }
@@ -222,19 +215,9 @@ async fn dead_processes_are_forgotten_while_others_wait() {
             let brief = opened(&SERVER.url()).await;
             busy(brief.attempt(&lock, &AcquireRequest { kept: ms(1), ..acquire_request(&token(), None) }, FAIR).await.unwrap());
         }
-        let (last, mut lasting) = (Instant::now() + SOON / 2, 1);
-        loop {
-            let other = opened(&SERVER.url()).await;
-            busy(
-                other.attempt(&lock, &AcquireRequest { kept: ms(LONG), ..acquire_request(&token(), None) }, FAIR).await.unwrap(),
-            );
-            // The places of the five expire by now or within a few more rounds.
-            let alive: u64 = SERVER.command(&["ZCARD", lock.alive()]).unwrap();
-            lasting += 1;
-            if alive == lasting {
-                break;
-            }
-            assert!(Instant::now() < last, "{alive} processes are listed as alive instead of {lasting}");
-        }
+        outlast(1).await;
+        let other = opened(&SERVER.url()).await;
+        busy(other.attempt(&lock, &AcquireRequest { kept: ms(LONG), ..acquire_request(&token(), None) }, FAIR).await.unwrap());
+        assert_eq!(SERVER.command::<u64>(&["ZCARD", lock.alive()]).unwrap(), 2, "only two processes are alive");
     }
 }

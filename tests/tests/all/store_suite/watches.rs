@@ -2,13 +2,11 @@
 
 use super::*;
 
-const SOON: Duration = Duration::from_secs(10);
-
 pub(crate) async fn watched_lock_name_may_contain_braces(store: Shared, name: &str) {
     for name in [format!("{name}{{tag}}"), format!("{{{name}}}"), format!("{name}{{"), format!("{name} é*?[x]\\")] {
         let lock = lock(&name);
         let mut watch = store.watch(&lock).await.unwrap();
-        assert!(store.is_granted(&lock, &mut watch, SOON).await, "{name}");
+        assert!(store.is_granted(&lock, &mut watch, PATIENCE).await, "{name}");
     }
 }
 
@@ -22,7 +20,7 @@ pub(crate) async fn grant_reaches_all_watches(store: Shared, name: &str) {
     let waiter = store.queue(&lock).await;
     assert_eq!(store.release(&lock, Release::of(&mine)).await.unwrap(), ReleaseOutcome::Now);
     for watch in &mut watches {
-        match timeout(SOON, watch.next()).await.unwrap() {
+        match timeout(PATIENCE, watch.next()).await.unwrap() {
             Notification::Granted { token, fence } => assert!(token == waiter && fence > first),
             Notification::Doubt => panic!("the watch reports a missed notification"),
         }
@@ -35,13 +33,13 @@ pub(crate) async fn grant_reaches_all_watches(store: Shared, name: &str) {
     store.release(&lock, Release::of(&waiter)).await.unwrap();
     // The end of other watches has no effect.
     watches.truncate(1);
-    assert!(store.is_granted(&lock, &mut watches[0], SOON).await);
+    assert!(store.is_granted(&lock, &mut watches[0], PATIENCE).await);
 }
 
 pub(crate) async fn watch_receives_only_grants_of_its_lock(store: Shared, name: &str) {
     let (mine, other) = (lock(name), lock(&format!("{name}-other")));
     let (mut watch, mut another) = (store.watch(&mine).await.unwrap(), store.watch(&other).await.unwrap());
-    assert!(store.is_granted(&other, &mut another, SOON).await);
+    assert!(store.is_granted(&other, &mut another, PATIENCE).await);
     assert!(has_no_notification(&mut watch).await);
 }
 
@@ -51,12 +49,12 @@ pub(crate) async fn watch_receives_grants_from_before_its_first_poll(store: Shar
     let mut watch = store.watch(&lock).await.unwrap();
     let waiter = store.queue(&lock).await;
     store.release(&lock, Release::of(&mine)).await.unwrap();
-    assert!(matches!(timeout(SOON, watch.next()).await.unwrap(), Notification::Granted { token, .. } if token == waiter));
+    assert!(matches!(timeout(PATIENCE, watch.next()).await.unwrap(), Notification::Granted { token, .. } if token == waiter));
     store.release(&lock, Release::of(&waiter)).await.unwrap();
     // A client that takes turns drops its watch and opens another one at once.
     drop(watch);
     for _ in 0..3 {
         let mut watch = store.watch(&lock).await.unwrap();
-        assert!(store.is_granted(&lock, &mut watch, SOON).await);
+        assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
     }
 }
