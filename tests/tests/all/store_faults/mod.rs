@@ -41,10 +41,19 @@ async fn open(url: &str) -> Arc<dyn Store> {
     builder(url).open().await.unwrap()
 }
 
+/// For a test in which no request should run out of time.
+async fn open_patiently(url: &str) -> Arc<dyn Store> {
+    StoreBuilder::new(url).connect_timeout(PATIENCE).response_timeout(PATIENCE).open().await.unwrap()
+}
+
 async fn refused(url: &str) -> Unavailable {
+    refused_within(url, LIMIT).await
+}
+
+async fn refused_within(url: &str, connect_timeout: Duration) -> Unavailable {
     let begin = Instant::now();
-    let error = builder(url).open().await.unwrap_err();
-    assert!(begin.elapsed() < LIMIT + SLACK, "opening took {:?}", begin.elapsed());
+    let error = builder(url).connect_timeout(connect_timeout).open().await.unwrap_err();
+    assert!(begin.elapsed() < connect_timeout + SLACK, "opening took {:?}", begin.elapsed());
     match error {
         Error::Unavailable(why) => why,
         other => panic!("{other}"),

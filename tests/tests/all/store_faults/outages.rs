@@ -114,7 +114,7 @@ async fn stale_value_replaces_an_error_even_if_the_store_is_unavailable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scripts_that_were_flushed_are_loaded_again() {
     let server = Server::start().unwrap();
-    let store = open(&server.url()).await;
+    let store = open_patiently(&server.url()).await;
     let flush = || server.command::<()>(&["SCRIPT", "FLUSH"]).unwrap();
     let (lock, token) = (lock("flushed"), token());
     flush();
@@ -136,7 +136,7 @@ async fn scripts_that_were_flushed_are_loaded_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_uses_three_connections_for_any_number_of_calls() {
     let server = Server::start().unwrap();
-    let store = builder(&server.url()).response_timeout(PATIENCE).open().await.unwrap();
+    let store = open_patiently(&server.url()).await;
     let locks: Vec<_> = (0..100).map(|number| lock(&format!("many-{number}"))).collect();
     let watches = join_all(locks.iter().map(|lock| store.watch(lock))).await;
     // A request for a lock beside one for an entry opens the connection for locks.

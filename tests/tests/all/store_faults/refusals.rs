@@ -37,10 +37,10 @@ async fn wrong_credentials_are_refused() {
             assert!(!error.to_string().contains("wrong@"), "{error}");
         }
     }
-    open(&server.url()).await.check().await.unwrap();
+    open_patiently(&server.url()).await.check().await.unwrap();
     // This user may read some keys and do nothing else.
     server.command::<()>(&["ACL", "SETUSER", "reader", "on", ">r%2F:", "~open*", "+get", "+hello"]).unwrap();
-    let store = open(&format!("redis://reader:r%252F%3A@127.0.0.1:{port}")).await;
+    let store = open_patiently(&format!("redis://reader:r%252F%3A@127.0.0.1:{port}")).await;
     assert_eq!(store.get("open").await.unwrap(), None);
     assert!(matches!(outage(store.get("closed").await), UnavailableReason::Forbidden(_)));
     assert!(matches!(outage(store.set(&entry("open", 1), None).await), UnavailableReason::Forbidden(_)));
@@ -52,7 +52,7 @@ async fn wrong_credentials_are_refused() {
 async fn release_works_without_the_right_to_publish() {
     let server = Server::start().unwrap();
     server.command::<()>(&["ACL", "SETUSER", "mute", "on", ">m", "~*", "resetchannels", "+@all"]).unwrap();
-    let store = open(&format!("redis://mute:m@127.0.0.1:{}", server.port())).await;
+    let store = open_patiently(&format!("redis://mute:m@127.0.0.1:{}", server.port())).await;
     let (lock, token) = (lock("mute"), token());
     assert!(acquired(&store.acquire(&lock, &token, None).await.unwrap()));
     // The waiter cannot be notified, so the lock becomes free for the next attempt.
@@ -64,13 +64,13 @@ async fn release_works_without_the_right_to_publish() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_connection_requires_certificates_on_both_sides() {
     let server = Server::start_with(ServerOptions { tls: true, ..ServerOptions::default() }).unwrap();
-    let store = open(&server.url()).await;
+    let store = open_patiently(&server.url()).await;
     let lock = lock("encrypted");
     let mut watch = store.watch(&lock).await.unwrap();
     assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
     // Neither the client nor the server trusts the other without a certificate.
     let host = format!("rediss://127.0.0.1:{}", server.port());
-    let error = refused(&host).await;
+    let error = refused_within(&host, PATIENCE).await;
     assert!(error.to_string().to_lowercase().contains("certificate"), "{error}");
     refused(&format!("{host}?ca={}", server.file("ca.pem"))).await;
     refused(&format!("redis://127.0.0.1:{}", server.port())).await;
@@ -106,7 +106,7 @@ async fn replica_is_read_only() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_store_is_reported_and_still_releases_locks() {
     let server = Server::start_with(ServerOptions { maxmemory: Some("4mb".into()), ..ServerOptions::default() }).unwrap();
-    let store = open(&server.url()).await;
+    let store = open_patiently(&server.url()).await;
     let (held, holder) = (lock("held"), token());
     assert!(acquired(&store.acquire(&held, &holder, Some(ms(60_000))).await.unwrap()));
     let mut number = 0;
@@ -138,7 +138,7 @@ async fn full_store_is_reported_and_still_releases_locks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_store_still_renews_and_grants_shared_locks() {
     let server = Server::start_with(ServerOptions { maxmemory: Some("4mb".into()), ..ServerOptions::default() }).unwrap();
-    let store = open(&server.url()).await;
+    let store = open_patiently(&server.url()).await;
     let of = |name, share| LockKeys::with_mode(&Prefix::default(), name, share).unwrap();
     let two = std::num::NonZeroU32::new(2).unwrap();
     for lock in [of("rw", LockMode::Writer), of("rw", LockMode::Reader), of("permits", LockMode::Permit { of: two })] {

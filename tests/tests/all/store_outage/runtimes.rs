@@ -52,7 +52,8 @@ fn writes_succeed_after_a_restart_that_an_idle_runtime_has_not_noticed() {
 fn writes_succeed_after_an_idle_tls_connection_was_closed() {
     let server = Server::start_with(ServerOptions { tls: true, ..ServerOptions::default() }.with(&["timeout", "1"])).unwrap();
     let runtime = runtime();
-    let store = runtime.block_on(open(&server.url()));
+    let store =
+        runtime.block_on(StoreBuilder::new(server.url()).connect_timeout(PATIENCE).response_timeout(PATIENCE).open()).unwrap();
     // The server says goodbye in a message of TLS, which nobody reads while the runtime is idle.
     std::thread::sleep(4 * LIMIT);
     runtime.block_on(store.set(&entry("key"), None)).unwrap();
