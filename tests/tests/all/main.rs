@@ -1,4 +1,7 @@
 //! Locks, caches and stores on real servers: everything that crosses crates and runs no component.
+//!
+//! `cargo xtask test` leaves two kinds of modules to `.ci/run`. A test in `floods` needs the whole machine, and runs alone. A test in
+//! `long_runs` has the further cases of a model, or a long herd.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod addresses;

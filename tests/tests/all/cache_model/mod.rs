@@ -26,27 +26,48 @@ use tokio::time::{Instant, sleep};
 
 #[test]
 fn memory_store_matches_the_model() {
-    // With a paused clock, sleeps take no time.
-    let mut runtime = Builder::new_current_thread();
-    matches_model("memory:", &[], runtime.enable_all().start_paused(true), 1_000);
+    in_memory(60);
 }
 
 #[test]
 fn single_server_matches_the_model() {
-    let server = Server::start().unwrap();
-    matches_model(&server.url(), &[&server], Builder::new_multi_thread().worker_threads(2).enable_all(), 45);
+    on_a_server(4);
 }
 
 #[test]
 fn sentinel_store_matches_the_model() {
-    let set = Sentinel::start().unwrap();
-    matches_model(&set.url(), &[set.primary().unwrap()], Builder::new_multi_thread().worker_threads(2).enable_all(), 45);
+    behind_sentinels(2);
 }
 
 #[test]
 fn cluster_matches_the_model() {
+    on_a_cluster(4);
+}
+
+fn in_memory(cases: u32) {
+    // With a paused clock, sleeps take no time.
+    let mut runtime = Builder::new_current_thread();
+    matches_model("memory:", &[], runtime.enable_all().start_paused(true), cases);
+}
+
+fn on_a_server(cases: u32) {
+    let server = Server::start().unwrap();
+    matches_model(&server.url(), &[&server], Builder::new_multi_thread().worker_threads(2).enable_all(), cases);
+}
+
+fn behind_sentinels(cases: u32) {
+    let set = Sentinel::start().unwrap();
+    matches_model(&set.url(), &[set.primary().unwrap()], Builder::new_multi_thread().worker_threads(2).enable_all(), cases);
+}
+
+fn on_a_cluster(cases: u32) {
     let cluster = Cluster::start_without_replicas().unwrap();
-    matches_model(&cluster.url(), &cluster.primaries().unwrap(), Builder::new_multi_thread().worker_threads(2).enable_all(), 45);
+    matches_model(
+        &cluster.url(),
+        &cluster.primaries().unwrap(),
+        Builder::new_multi_thread().worker_threads(2).enable_all(),
+        cases,
+    );
 }
 
 #[test]
@@ -80,7 +101,7 @@ fn matches_model(url: &str, servers: &[&Server], runtime: &mut Builder, cases: u
     let runtime = runtime.build().unwrap();
     // Each failing case waits for `PATIENCE` when a copy is never invalidated, so shrinking is limited.
     let shrinking = Config { max_shrink_iters: 300, max_shrink_time: 60_000, ..Config::default() };
-    let config = Config { cases, max_global_rejects: 50 * cases, failure_persistence: None, ..shrinking };
+    let config = Config { cases, max_global_rejects: 2_250, failure_persistence: None, ..shrinking };
     let mut stores = runtime.block_on(clients::stores(url));
     let counting: Vec<_> = servers.iter().map(|server| Counting::on(server).unwrap()).collect();
     let counting = RefCell::new(counting);
@@ -120,4 +141,28 @@ async fn run_case(mut clients: Clients, operations: &[Operation]) -> bool {
         copies.note(operation, step as u64, &given, |key| model.stored(*key));
     }
     true
+}
+
+mod long_runs {
+    use super::*;
+
+    #[test]
+    fn memory_store_matches_the_model() {
+        in_memory(940);
+    }
+
+    #[test]
+    fn single_server_matches_the_model() {
+        on_a_server(41);
+    }
+
+    #[test]
+    fn sentinel_store_matches_the_model() {
+        behind_sentinels(43);
+    }
+
+    #[test]
+    fn cluster_matches_the_model() {
+        on_a_cluster(41);
+    }
 }

@@ -9,6 +9,7 @@ use bellwether::glob::Glob;
 use bellwether::store::EntryStore as _;
 use bellwether::store::memory::MemoryStore;
 use proptest::prelude::*;
+use proptest::test_runner::TestRunner;
 use tokio::time::{Instant, sleep};
 
 use super::operations::{Outcome, STEP, Update};
@@ -54,13 +55,18 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, failure_persistence: None, ..ProptestConfig::default() })]
+#[test]
+fn entry_matches_the_model_while_time_passes() {
+    matches_model(60);
+}
 
-    #[test]
-    fn entry_matches_the_model_while_time_passes(steps in prop::collection::vec(step(), 1..50)) {
+fn matches_model(cases: u32) {
+    let mut runner = TestRunner::new(ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() });
+    let outcome = runner.run(&prop::collection::vec(step(), 1..50), |steps| {
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap().block_on(run(steps));
-    }
+        Ok(())
+    });
+    outcome.unwrap();
 }
 
 async fn run(steps: Vec<Step>) {
@@ -132,5 +138,12 @@ impl Model {
                 _ = caches.rate_limiter("pages", Rate::new(1, Duration::from_secs(seconds))).unwrap().take("k", 1).await.unwrap();
             }
         }
+    }
+}
+
+mod long_runs {
+    #[test]
+    fn entry_matches_the_model_while_time_passes() {
+        super::matches_model(940);
     }
 }

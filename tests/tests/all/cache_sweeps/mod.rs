@@ -17,14 +17,16 @@ use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 mod failovers;
 mod slot_moves;
 
-const ENTRIES: usize = 100_000;
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sweep_of_a_hundred_thousand_entries_does_not_block_other_clients() {
+async fn sweep_does_not_block_other_clients() {
+    sweep_beside_another_client(10_000).await;
+}
+
+async fn sweep_beside_another_client(entries: usize) {
     let server = tokio::task::spawn_blocking(Server::start).await.unwrap().unwrap();
     let caches = Caches::new(StoreBuilder::new(server.url()).open().await.unwrap());
     let (swept, kept) = (caches.cache("swept").open().unwrap(), caches.cache("kept").open().unwrap());
-    for batch in 0..ENTRIES / 5_000 {
+    for batch in 0..entries / 5_000 {
         swept.set_many((0..5_000).map(|n| (format!("{batch}/{n}"), n)), None).await.unwrap();
     }
     kept.set("a", &1, None).await.unwrap();
@@ -53,10 +55,10 @@ async fn sweep_of_a_hundred_thousand_entries_does_not_block_other_clients() {
     let p99 = times[times.len() * 99 / 100];
     println!("{deleted} deleted in {took:?}; meanwhile {} answers to another client, p99 {p99:?}", times.len());
 
-    assert_eq!(deleted, ENTRIES as u64);
+    assert_eq!(deleted, entries as u64);
     assert_eq!(kept.get::<u8>("a").await.unwrap(), Some(1));
     // The other client gets at least one reply between any two batches of the sweep.
-    assert!(times.len() > ENTRIES / 500, "{} answers", times.len());
+    assert!(times.len() > entries / 500, "{} answers", times.len());
     // No command is long, because each has little to do. The server's slow log would also count the time in which it did not run.
     let commands = counting.so_far().unwrap();
     assert_eq!(commands.of("keys"), 0, "{commands}");
@@ -89,4 +91,11 @@ async fn scan(store: &dyn Store, meanwhile: impl Fn(&str) + Send + Sync) -> Resu
     };
     store.browse(browse, &mut collect).await?;
     Ok(scanned)
+}
+
+mod floods {
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn sweep_of_a_hundred_thousand_entries_does_not_block_other_clients() {
+        super::sweep_beside_another_client(100_000).await;
+    }
 }

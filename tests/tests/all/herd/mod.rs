@@ -1,6 +1,6 @@
 //! Herd protection across several processes on real servers.
 //!
-//! 4 processes with 64 readers each read entries that take 200 ms to compute and expire every second, over 30 expiries. The stale
+//! 4 processes with 64 readers each read entries that take 200 ms to compute and expire every second, up to 30 times. The stale
 //! value of `hot` is served during a computation. `cold` is deleted when it expires, so all readers wait. The stale value of
 //! `set` is served too, but it is read by `get`, and recomputed by the caller that gets nothing.
 //!
@@ -25,8 +25,8 @@ const EXPIRIES: usize = 30;
 const OLD_PRIMARY_IN_USE: Duration = Duration::from_secs(2);
 
 /// Waits for the remaining expiries, then checks and prints the number of computations for each.
-fn check_computations(servers: &str, mut readers: ReaderProcesses) {
-    readers.wait_for_expiries(&ENTRIES, EXPIRIES);
+fn check_computations(servers: &str, mut readers: ReaderProcesses, expiries: usize) {
+    readers.wait_for_expiries(&ENTRIES, expiries);
     let (failures, reads) = readers.end();
     assert_eq!(failures, Vec::<String>::new());
     for entry in ENTRIES {
@@ -34,26 +34,23 @@ fn check_computations(servers: &str, mut readers: ReaderProcesses) {
         let costs: Vec<_> = readers.expiries(entry).iter().map(|expiry| expiry.computations).collect();
         println!("{servers}, {entry}: {costs:?}");
     }
-    assert!(reads > 10_000, "there were only {reads} reads");
+    assert!(reads > (10_000 * expiries / EXPIRIES) as u64, "there were only {reads} reads");
 }
 
 #[test]
 fn expired_entry_is_computed_once_and_once_more_after_a_death() {
+    on_one_server([2, 3, 4], 8);
+}
+
+/// Kills a process after each of these numbers of expiries.
+fn on_one_server(deaths: [usize; 3], all_expiries: usize) {
     let server = Server::start().unwrap();
     let mut readers = ReaderProcesses::start(&server.url(), PROCESSES);
-    for (entry, expiries) in ENTRIES.into_iter().zip([10, 20, 25]) {
+    for (entry, expiries) in ENTRIES.into_iter().zip(deaths) {
         readers.wait_for_expiries(&ENTRIES, expiries);
         readers.kill_a_computing_process(entry);
     }
-    check_computations("one server", readers);
-}
-
-#[test]
-fn failover_costs_at_most_one_more_computation() {
-    std::thread::scope(|scope| {
-        scope.spawn(behind_sentinel);
-        scope.spawn(in_a_cluster);
-    });
+    check_computations("one server", readers, all_expiries);
 }
 
 fn behind_sentinel() {
@@ -77,7 +74,7 @@ fn behind_sentinel() {
         set.agree()?;
         set.revive()
     });
-    check_computations("Sentinel", readers);
+    check_computations("Sentinel", readers, EXPIRIES);
 }
 
 fn in_a_cluster() {
@@ -97,5 +94,22 @@ fn in_a_cluster() {
         );
         cluster.revive().unwrap();
     }
-    check_computations("cluster", readers);
+    check_computations("cluster", readers, EXPIRIES);
+}
+
+mod long_runs {
+    use super::*;
+
+    #[test]
+    fn failover_costs_at_most_one_more_computation() {
+        std::thread::scope(|scope| {
+            scope.spawn(behind_sentinel);
+            scope.spawn(in_a_cluster);
+        });
+    }
+
+    #[test]
+    fn expired_entry_is_computed_once_and_once_more_after_a_death() {
+        on_one_server([10, 20, 25], EXPIRIES);
+    }
 }

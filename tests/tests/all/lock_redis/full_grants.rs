@@ -30,15 +30,15 @@ fn time_left(server: &Server, key: &str) -> i64 {
     server.command(&["PTTL", key]).unwrap()
 }
 
-/// Three processes hand the lock on a thousand times, and until 100 hand-offs needed no confirmation. `server` has the lock.
-async fn take_turns(url: &str, server: &Server) {
+/// Three processes hand the lock on `least` times, and until a tenth as many needed no confirmation. `server` has the lock.
+async fn take_turns(url: &str, server: &Server, least: u64) {
     let (last, turns) = (AtomicU64::new(0), AtomicU64::new(0));
     let counting = std::sync::Mutex::new(Counting::on(server).unwrap());
     // A turn has three scripts: an attempt, a question for the time left, and a release. A confirmation is a fourth.
     let full_grants = || (4 * turns.load(SeqCst)).saturating_sub(counting.lock().unwrap().so_far().unwrap().of("evalsha"));
     let processes = (0..3).map(async |_| {
         let lock = lock(&Locks::new(StoreBuilder::new(url).open().await.unwrap()), LEASE, true);
-        while turns.load(SeqCst) < 1_000 || full_grants() < 100 {
+        while turns.load(SeqCst) < least || full_grants() < least / 10 {
             assert!(turns.load(SeqCst) < 10_000, "only {} of {turns:?} hand-offs had the full lease", full_grants());
             let guard = lock.acquire().await.unwrap();
             assert!(last.swap(guard.fence(), SeqCst) < guard.fence());
@@ -57,12 +57,7 @@ async fn take_turns(url: &str, server: &Server) {
 #[tokio::test]
 async fn hot_lock_is_handed_on_with_its_full_lease() {
     let server = Server::start().unwrap();
-    take_turns(&server.url(), &server).await;
-    // Earlier clusters have no sharded channels, and always confirm.
-    if server.version().unwrap() >= (7, 0) {
-        let cluster = Cluster::start_without_replicas().unwrap();
-        take_turns(&cluster.url(), cluster.primary_of("lock").unwrap()).await;
-    }
+    take_turns(&server.url(), &server, 50).await;
 }
 
 /// On one thread, the waiter cannot be called before its last poll has ended.
@@ -179,4 +174,19 @@ async fn full_grant_is_not_announced_to_a_waiter_that_does_not_get_the_lock() {
         .filter(|command| command.contains("uncounted+") && command.contains("PUBLISH"))
         .collect();
     assert!(!published.is_empty() && !published.iter().any(|message| message.contains(" full")), "{published:?}");
+}
+
+mod floods {
+    use super::*;
+
+    #[tokio::test]
+    async fn hot_lock_is_handed_on_with_its_full_lease() {
+        let server = Server::start().unwrap();
+        take_turns(&server.url(), &server, 1_000).await;
+        // Earlier clusters have no sharded channels, and always confirm.
+        if server.version().unwrap() >= (7, 0) {
+            let cluster = Cluster::start_without_replicas().unwrap();
+            take_turns(&cluster.url(), cluster.primary_of("lock").unwrap(), 1_000).await;
+        }
+    }
 }

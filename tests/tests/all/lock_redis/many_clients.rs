@@ -78,42 +78,19 @@ async fn stolen_lock_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thousand_waiters_in_two_processes_all_get_their_turn() {
-    let server = Server::start().unwrap();
-    let both = [locks(&server).await, locks(&server).await];
-    let guard = lock(&both[0], 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
-    let waiters: Vec<_> = (0..1_000)
-        .map(|n| {
-            let lock = lock(&both[n % 2], 60 * SECOND, true);
-            tokio::spawn(async move {
-                let guard = lock.acquire().await.unwrap();
-                guard.release().await.unwrap();
-                guard.fence()
-            })
-        })
-        .collect();
-    // The waiters of the other process have a place in the queue. Those of the holder's process need none.
-    until("both processes to wait", || Ok((server.command::<u64>(&["ZCARD", "{lock}:bellwether:queue"])? >= 1).then_some(())))
-        .unwrap();
-    let began = Instant::now();
-    guard.release().await.unwrap();
-    let mut fences: Vec<_> = join_all(waiters).await.into_iter().map(Result::unwrap).collect();
-    assert!(began.elapsed() < 30 * SECOND, "{:?}", began.elapsed());
-    fences.sort_unstable();
-    fences.dedup();
-    assert_eq!(fences.len(), 1_000, "every holder should have its own fence");
+async fn hundred_locks_are_renewed() {
+    locks_are_renewed(100, 4 * SECOND).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_thousand_locks_are_renewed() {
+async fn locks_are_renewed(count: usize, lease: Duration) {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
-    let guards = join_all((0..2_000).map(|n| {
-        let lock = locks.lock(&format!("lock-{n}")).lease(2 * SECOND);
+    let guards = join_all((0..count).map(|n| {
+        let lock = locks.lock(&format!("lock-{n}")).lease(lease);
         async move { lock.try_acquire().await.unwrap().unwrap() }
     }))
     .await;
-    tokio::time::sleep(5 * SECOND).await;
+    tokio::time::sleep(lease * 5 / 2).await;
     let held = join_all(guards.iter().map(Guard::held)).await;
     assert!(held.into_iter().all(Result::unwrap));
     drop(guards);
@@ -132,4 +109,43 @@ async fn acquires_cancelled_at_any_moment_leave_the_lock_free() {
     }
     locks.wait_idle().await;
     assert!(!lock.is_locked().await.unwrap());
+}
+
+mod floods {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn thousand_waiters_in_two_processes_all_get_their_turn() {
+        let server = Server::start().unwrap();
+        let both = [locks(&server).await, locks(&server).await];
+        let guard = lock(&both[0], 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
+        let waiters: Vec<_> = (0..1_000)
+            .map(|n| {
+                let lock = lock(&both[n % 2], 60 * SECOND, true);
+                tokio::spawn(async move {
+                    let guard = lock.acquire().await.unwrap();
+                    guard.release().await.unwrap();
+                    guard.fence()
+                })
+            })
+            .collect();
+        // The waiters of the other process have a place in the queue. Those of the holder's process need none.
+        until(
+            "both processes to wait",
+            || Ok((server.command::<u64>(&["ZCARD", "{lock}:bellwether:queue"])? >= 1).then_some(())),
+        )
+        .unwrap();
+        let began = Instant::now();
+        guard.release().await.unwrap();
+        let mut fences: Vec<_> = join_all(waiters).await.into_iter().map(Result::unwrap).collect();
+        assert!(began.elapsed() < 30 * SECOND, "{:?}", began.elapsed());
+        fences.sort_unstable();
+        fences.dedup();
+        assert_eq!(fences.len(), 1_000, "every holder should have its own fence");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn two_thousand_locks_are_renewed() {
+        locks_are_renewed(2_000, 2 * SECOND).await;
+    }
 }

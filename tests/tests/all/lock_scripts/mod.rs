@@ -11,16 +11,21 @@ use std::cell::RefCell;
 
 use bellwether_tests::Server;
 use history::{Step, history};
-use proptest::test_runner::{Config, TestRunner};
+use proptest::test_runner::{Config, RngSeed, TestRunner};
 use redis::{Connection, PubSub};
 use scripts::{PATHS, ScriptedLock};
 
 #[test]
 fn lock_scripts_do_the_same_on_the_fast_path_and_the_general_path() {
+    // So few random cases could miss a fast path.
+    compare_histories(40, RngSeed::Fixed(1), 0);
+}
+
+fn compare_histories(cases: u32, rng_seed: RngSeed, too_few_uses: u64) {
     let server = Server::start().unwrap();
     let (connection, mut listener) = (RefCell::new(server.connection().unwrap()), server.connection().unwrap());
     let notifications = RefCell::new(scripts::listen(&mut listener));
-    let config = Config { cases: 250, max_shrink_iters: 2_000, failure_persistence: None, ..Config::default() };
+    let config = Config { cases, rng_seed, max_shrink_iters: 2_000, failure_persistence: None, ..Config::default() };
     let outcome = TestRunner::new(config).run(&history(), |steps| {
         compare(&mut connection.borrow_mut(), &mut notifications.borrow_mut(), &steps);
         Ok(())
@@ -28,7 +33,7 @@ fn lock_scripts_do_the_same_on_the_fast_path_and_the_general_path() {
     outcome.unwrap();
     // If the fast path was rarely taken, little was compared.
     let taken = scripts::fast_path_uses(&mut connection.borrow_mut());
-    assert!(taken.iter().all(|times| *times > 20), "the fast paths were taken {taken:?} times");
+    assert!(taken.iter().all(|times| *times > too_few_uses), "the fast paths were taken {taken:?} times");
 }
 
 fn compare(connection: &mut Connection, subscriptions: &mut PubSub<'_>, steps: &[Step]) {
@@ -42,5 +47,12 @@ fn compare(connection: &mut Connection, subscriptions: &mut PubSub<'_>, steps: &
         let [with_fast_path, in_batch, general] = locks.each_mut().map(|lock| lock.state(connection));
         with_fast_path.assert_equals(&general, context);
         in_batch.assert_equals(&general, context);
+    }
+}
+
+mod long_runs {
+    #[test]
+    fn lock_scripts_do_the_same_on_the_fast_path_and_the_general_path() {
+        super::compare_histories(250, super::RngSeed::Random, 20);
     }
 }
