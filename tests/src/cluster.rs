@@ -15,6 +15,10 @@ const PRIMARIES: usize = 3;
 /// The pause between two rounds of [`Cluster::gossip`] during a wait.
 const GOSSIP_PAUSE: Duration = Duration::from_secs(1);
 
+/// The node time-out while nodes meet, in milliseconds. With a much longer one, Valkey does not repair the links that a
+/// meeting closes.
+const MEETING_TIMEOUT: &str = "20000";
+
 /// The number of nodes in a cluster with replicas.
 pub const NODES: usize = 3 * PRIMARIES;
 
@@ -273,20 +277,32 @@ impl Cluster {
 
     /// Makes the chosen pairs of indices meet, and waits until their handshakes have ended.
     fn meet_if(&self, chosen: fn(usize, usize) -> bool) -> Result<()> {
+        self.set_manual_node_timeout(MEETING_TIMEOUT)?;
         for (index, node) in self.nodes.iter().enumerate() {
             for (_, port) in self.nodes.iter().map(Server::announced).enumerate().filter(|(other, _)| chosen(index, *other)) {
                 node.command::<()>(&["CLUSTER", "MEET", "127.0.0.1", &port.to_string(), &(port + BUS).to_string()])?;
             }
         }
-        until_settled("the nodes to know each other", || {
-            for node in &self.nodes {
-                let known: String = node.command(&["CLUSTER", "NODES"])?;
-                if known.lines().count() != self.nodes.len() || known.contains("handshake") {
-                    return Ok(None);
+        // The end of one node's handshake can close a link of a node that was asked before it.
+        for unfinished in ["handshake", "disconnected"] {
+            until_settled("the nodes to know each other", || {
+                for node in &self.nodes {
+                    let known: String = node.command(&["CLUSTER", "NODES"])?;
+                    if known.lines().count() != self.nodes.len() || known.contains(unfinished) {
+                        return Ok(None);
+                    }
                 }
-            }
-            Ok(Some(()))
-        })
+                Ok(Some(()))
+            })?;
+        }
+        self.set_manual_node_timeout(NEVER_DOWN)
+    }
+
+    fn set_manual_node_timeout(&self, millis: &str) -> Result<()> {
+        if self.failovers == Failovers::Automatic {
+            return Ok(());
+        }
+        self.nodes.iter().try_for_each(|node| node.command(&["CONFIG", "SET", "cluster-node-timeout", millis]))
     }
 
     /// Waits for something that the nodes learn from each other.
