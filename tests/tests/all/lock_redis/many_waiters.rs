@@ -69,17 +69,6 @@ async fn take_turns(holders: u32, share: LockMode, open: fn(&Locks) -> LockHandl
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn permit_waiters_of_one_process_take_few_places_in_the_queue() {
-    let mode = LockMode::Permit { of: std::num::NonZeroU32::new(PERMITS).unwrap() };
-    take_turns(PERMITS, mode, |locks| locks.permit("lock", PERMITS)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writers_of_one_process_take_few_places_in_the_queue() {
-    take_turns(1, LockMode::Writer, |locks| locks.write_lock("lock")).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fair_waiters_of_one_process_all_have_places() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
@@ -97,5 +86,26 @@ async fn fair_waiters_of_one_process_all_have_places() {
     holder.release().await.unwrap();
     for waiter in waiters {
         waiter.await.unwrap();
+    }
+}
+
+/// Further waiters take places if the first attempts outlast `retry`, so it is long here. The floods have the default.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiters_of_one_process_take_few_places_in_the_queue() {
+    take_turns(1, LockMode::Writer, |locks| locks.write_lock("lock").retry(2 * SECOND)).await;
+}
+
+mod floods {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn permit_waiters_of_one_process_take_few_places_in_the_queue() {
+        let mode = LockMode::Permit { of: std::num::NonZeroU32::new(PERMITS).unwrap() };
+        take_turns(PERMITS, mode, |locks| locks.permit("lock", PERMITS)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn writers_of_one_process_take_few_places_in_the_queue() {
+        take_turns(1, LockMode::Writer, |locks| locks.write_lock("lock")).await;
     }
 }
