@@ -74,7 +74,7 @@ async fn scan_is_complete_or_refused() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Envoy's build for Linux")]
 async fn loss_of_the_server_behind_the_proxy_passes() {
     let mut server = Server::start().unwrap();
-    let envoy = Envoy::start(&[&server], &[]).unwrap();
+    let envoy = Envoy::start_with_timeout(&[&server], &[], SECOND).unwrap();
     let lock = Locks::new(open(&envoy.url()).await).lock("job").lease(600 * SECOND);
     lock.acquire().await.unwrap().release().await.unwrap();
     // The server runs this attempt after the proxy has given up on it.
