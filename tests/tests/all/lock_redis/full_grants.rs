@@ -30,15 +30,15 @@ fn time_left(server: &Server, key: &str) -> i64 {
     server.command(&["PTTL", key]).unwrap()
 }
 
-/// Three processes hand the lock on `least` times, and until a tenth as many needed no confirmation. `server` has the lock.
-async fn take_turns(url: &str, server: &Server, least: u64) {
+/// Three processes hand the lock on `wanted` times, and until a tenth as many needed no confirmation. `server` has the lock.
+async fn take_turns(url: &str, server: &Server, wanted: u64) {
     let (last, turns) = (AtomicU64::new(0), AtomicU64::new(0));
     let counting = std::sync::Mutex::new(Counting::on(server).unwrap());
     // A turn has three scripts: an attempt, a question for the time left, and a release. A confirmation is a fourth.
     let full_grants = || (4 * turns.load(SeqCst)).saturating_sub(counting.lock().unwrap().so_far().unwrap().of("evalsha"));
     let processes = (0..3).map(async |_| {
         let lock = lock(&Locks::new(StoreBuilder::new(url).open().await.unwrap()), LEASE, true);
-        while turns.load(SeqCst) < least || full_grants() < least / 10 {
+        while turns.load(SeqCst) < wanted || full_grants() < wanted / 10 {
             assert!(turns.load(SeqCst) < 10_000, "only {} of {turns:?} hand-offs had the full lease", full_grants());
             let guard = lock.acquire().await.unwrap();
             assert!(last.swap(guard.fence(), SeqCst) < guard.fence());
