@@ -41,8 +41,6 @@ pub(crate) fn create(steps: &Steps, workspace: &Path, further: &[String], overri
             *path = format!("{MEMBERS}/{}", path.as_str().unwrap_or_default()).into();
         }
     }
-    // Nobody edits these sources, so the data for incremental builds would only cost time.
-    section(section(&mut manifest, "profile")?, "dev")?.insert("incremental".into(), false.into());
     manifest.insert("patch".to_owned(), overrides.into());
     write(&workspace.join("Cargo.toml"), &toml::to_string(&manifest)?)?;
     write(&workspace.join("Cargo.lock"), &fs::read_to_string(root.join("Cargo.lock"))?)

@@ -98,7 +98,8 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 wit_bindgen::spawn_local(async move { drop(lock.acquire().await) });
                 Ok(respond(200, b"later".to_vec()))
             }
-            ["build"] => Ok(respond(200, b"build 1".to_vec())),
+            // Tests change these bytes in the file, so the optimiser has to keep them together.
+            ["build"] => Ok(respond(200, std::hint::black_box(b"build 1").to_vec())),
             ["loop"] => loop {
                 std::hint::black_box(());
             },
