@@ -19,7 +19,11 @@ concurrency:
 
 jobs:
   ci:
-    name: .ci/run --strict
+    name: .ci/run ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, test, release-check]
     runs-on: ubuntu-24.04
     timeout-minutes: 210
     steps:
@@ -41,20 +45,25 @@ jobs:
         run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
         with:
+          key: ${{ matrix.part }}
           cache-on-failure: true
       # The chores install everything else themselves.
       - name: Install the tools without which steps are skipped
+        if: matrix.part == 'release-check'
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends clang lld wasi-libc libclang-rt-dev-wasm32
           cargo install --locked cargo-semver-checks
       - name: Allow the namespaces in which tests run without /proc
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run --strict
+      - if: github.event_name == 'pull_request'
+        run: .ci/run ${{ matrix.part }} --since ${{ github.event.pull_request.base.sha }}
+      - if: github.event_name != 'pull_request'
+        run: .ci/run ${{ matrix.part }} --strict
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: logs
+          name: logs-${{ matrix.part }}
           path: target/logs
 
   other-systems:
@@ -81,7 +90,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           cache-on-failure: true
-      - run: cargo xtask test --strict
+      - run: .ci/run test --strict
       - name: Pack the program of the tests, and build guests in Python and TypeScript with it
         if: ${{ !cancelled() }}
         run: cargo xtask package --program target/debug/bellwether

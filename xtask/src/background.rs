@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 
-use crate::os;
 use crate::steps::{Steps, all};
+use crate::{os, progress};
 
 /// How many lines of its output the error of a command repeats.
 const LAST_LINES: usize = 60;
@@ -39,7 +39,7 @@ impl Job {
             let log = steps.shell().create_dir(steps.target().join("logs"))?.join(format!("{name}.log"));
             Steps::note(&format!("the output goes to {}", log.display()));
             let (output, mut unread) = (File::create(&log)?, File::open(&log)?);
-            all(self.commands.into_iter().map(|mut command| {
+            let results = self.commands.into_iter().map(|mut command| {
                 let status = command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?).status();
                 let program = command.get_program().display();
                 let status = status.with_context(|| format!("cannot start {program}"))?;
@@ -50,7 +50,8 @@ impl Job {
                 // Again at the end of the run, because other steps may print thousands of lines after it.
                 ensure!(status.success(), "{program} ended with {status}: see {}\n{}", log.display(), last_lines(&printed));
                 Ok(())
-            }))
+            });
+            progress::show(&self.title, &log, || all(results))
         })
     }
 }

@@ -9,7 +9,7 @@ use xshell::cmd;
 use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::templates::{self, C, KINDS, Language, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
-use crate::{sdks, stages, toolchain};
+use crate::{sdks, stages, test_programs, toolchain};
 
 /// Tests, builds and checks the components that `bellwether new` creates, and the SDKs for Python and TypeScript.
 ///
@@ -42,6 +42,9 @@ pub(crate) fn check(steps: &Steps, plan: &Plan, options: &Options) -> Result<()>
     let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
     let _faster = faster.map(|(name, value)| shell.push_env(name, value));
     let _program = shell.push_env("BELLWETHER", &program);
+    // The tests have compiled Python's interpreter already.
+    let (variable, code_cache) = test_programs::code_cache(steps);
+    let _code_cache = shell.push_env(variable, code_cache);
     let run = |steps: &Steps, checks: &[Check]| {
         all(checks.iter().filter(|check| plan.has(**check)).map(|check| check_one(steps, *check, &program, options)))
     };

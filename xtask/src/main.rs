@@ -21,6 +21,7 @@ mod lint;
 mod os;
 mod package;
 mod plan;
+mod progress;
 mod python_tools;
 mod quick;
 mod redis;
@@ -59,7 +60,8 @@ Examples:
   cargo xtask fuzz --seconds 60                     the readers of stored bytes, with input from libFuzzer
   cargo xtask test --servers                        stores, locks and caches on Redis 6.2 and 8.8 and on Valkey 9.1
   cargo xtask quick lock::                          unit tests of the library whose name contains this, without wasmtime
-  cargo xtask test                                  all tests
+  cargo xtask test                                  every feature, with real servers and components
+  cargo xtask test --long                           floods, long runs, and the tests of these tools
   cargo xtask lint                                  formatting and lints
   cargo xtask release-check --since main            the slower checks that the changes since this commit need
   cargo xtask release-check --strict                all slower checks, of which none may be skipped";

@@ -1,11 +1,11 @@
 //! The tests to run after each edit.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use xshell::cmd;
 
 use crate::steps::Steps;
-use crate::test;
+use crate::test_programs::listed_tests;
 
 /// The library with stores on Redis and without components, which would need wasmtime.
 const LIBRARY: [&str; 6] = ["--package", "bellwether", "--no-default-features", "--features", "redis", "--lib"];
@@ -21,9 +21,9 @@ pub(crate) struct Options {
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
-    if let Some(name) = &options.name {
-        return test::run_named(steps, &LIBRARY, name);
-    }
-    let shell = steps.shell();
-    Ok(cmd!(shell, "cargo test {LIBRARY...}").run()?)
+    let (shell, name) = (steps.shell(), options.name.as_deref().unwrap_or_default());
+    let _incremental = shell.push_env("CARGO_PROFILE_DEV_INCREMENTAL", "true");
+    let test = || cmd!(shell, "cargo test {LIBRARY...} -- {name}");
+    ensure!(!listed_tests(|list| Ok(test().args(list).read()?))?.is_empty(), "no test has {name:?} in its name");
+    Ok(test().run()?)
 }

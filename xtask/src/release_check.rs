@@ -164,13 +164,14 @@ fn bench_with_peers(steps: &Steps) -> Result<()> {
 
 /// The components of the tests have no interpreter, so `test` compiles them whole.
 fn split_components(steps: &Steps) -> Result<Job> {
-    let mut commands: Vec<_> =
-        test_programs::build(steps, &["--test", "components"])?.iter().map(|it| it.command(steps)).collect();
-    for command in &mut commands {
-        // These count the parts that the usual rule gives.
-        command.env("BELLWETHER_TEST_SPLIT_EVERYTHING", "1").args(["--skip", "shared_interpreters::", "--skip", "code_cache::"]);
+    let programs = test_programs::build(steps, &["--test", "components"])?;
+    // These count the parts that the usual rule gives.
+    let filters = ["--skip", "shared_interpreters::", "--skip", "code_cache::"];
+    let mut job = test_programs::job(steps, "tests of components that are split", &programs, &filters)?;
+    for command in &mut job.commands {
+        command.env("BELLWETHER_TEST_SPLIT_EVERYTHING", "1");
     }
-    Ok(Job { title: "tests of components that are split".to_owned(), commands })
+    Ok(job)
 }
 
 /// Another client has to read what `bellwether push` writes, and the other way round.

@@ -7,7 +7,7 @@ use xshell::cmd;
 
 use crate::background::Job;
 use crate::steps::{Steps, all};
-use crate::{conda, test, test_programs};
+use crate::{conda, test_programs};
 
 /// A server that conda-forge has built.
 struct Server {
@@ -51,7 +51,10 @@ const ALL: [&str; 8] = [
 /// Runs the tests of stores, locks, tags and near caches on all versions; with a name, only those that contain it in theirs.
 pub(crate) fn test_all(steps: &Steps, name: Option<&str>) -> Result<()> {
     let Some(name) = name else { return all(SERVERS.iter().map(|server| server.job(steps, &ALL)?.run(steps))) };
-    let mut tests = test::names(steps, &[&["--workspace"], &PROGRAM[..]].concat(), &[name])?;
+    let mut tests = Vec::new();
+    for program in test_programs::build(steps, &PROGRAM)? {
+        tests.extend(program.tests(steps, &[name])?);
+    }
     tests.retain(|test| ALL.iter().any(|module| test.starts_with(module)));
     ensure!(!tests.is_empty(), "no test that runs on other versions of the server has {name:?} in its name");
     let exactly: Vec<_> = std::iter::once("--exact").chain(tests.iter().map(String::as_str)).collect();
@@ -72,15 +75,16 @@ impl Server {
     fn job(&self, steps: &Steps, tests: &[&str]) -> Result<Job> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths(std::iter::once(self.fetch(steps)?).chain(std::env::split_paths(&path)))?;
-        let mut commands: Vec<_> = test_programs::build(steps, &PROGRAM)?.iter().map(|program| program.command(steps)).collect();
-        for command in &mut commands {
-            command.env("PATH", &path).args(tests);
-            if let Some((test, why)) = self.left_out.filter(|(test, _)| tests.iter().any(|wanted| test.starts_with(wanted))) {
-                Steps::note(&format!("{} runs without {test}: {why}", self.name()));
-                command.args(["--skip", test]);
-            }
+        let mut job =
+            test_programs::job(steps, &format!("tests on {}", self.name()), &test_programs::build(steps, &PROGRAM)?, tests)?;
+        let left_out = self.left_out.filter(|(test, _)| tests.iter().any(|wanted| test.starts_with(wanted)));
+        if let Some((test, why)) = left_out {
+            Steps::note(&format!("{} runs without {test}: {why}", self.name()));
         }
-        Ok(Job { title: format!("tests on {}", self.name()), commands })
+        for command in &mut job.commands {
+            command.env("PATH", &path).args(left_out.iter().flat_map(|(test, _)| ["--skip", test]));
+        }
+        Ok(job)
     }
 
     /// The directory that has this server as `redis-server`, and nothing else. Installs it if need be.

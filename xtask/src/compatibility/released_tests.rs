@@ -51,7 +51,10 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     steps.step(&title, || {
         let (mut breaks, mut passed) = (Breaks::default(), 0);
         let ran = all(programs.iter().map(|program| {
-            let ended = program.command(steps).env(components::BUILT, &components).args([name, "--skip", TOO_SLOW]).output()?;
+            let mut command = program.command(steps);
+            // Those tests cannot know that they would have to ask for priorities.
+            command.env_remove(test_programs::USUAL_PRIORITY).env(components::BUILT, &components);
+            let ended = command.args([name, "--skip", TOO_SLOW]).output()?;
             let count = String::from_utf8_lossy(&ended.stdout).lines().filter_map(|line| test_with("ok", line)).count();
             Steps::note(&format!("{}: {count} passed", program.name));
             passed += count;

@@ -1,0 +1,53 @@
+//! Says how far a program is whose output goes to a file.
+
+use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use crate::report::in_words;
+use crate::steps::Steps;
+
+const INTERVAL: Duration = Duration::from_secs(15);
+
+/// Does the work, and meanwhile prints a line about its log at each [`INTERVAL`].
+pub(crate) fn show<T>(title: &str, log: &Path, work: impl FnOnce() -> T) -> T {
+    let began = Instant::now();
+    std::thread::scope(|scope| {
+        let (_working, ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let printed = std::fs::read(log).unwrap_or_default();
+                let summary = summary(&String::from_utf8_lossy(&printed));
+                Steps::note(&format!("{title}, after {}: {summary}", in_words(began.elapsed())));
+            }
+        });
+        work()
+    })
+}
+
+/// The state of the last test program in a log.
+fn summary(log: &str) -> String {
+    let running = log.rsplit("\ntest result: ").next().unwrap_or(log);
+    let total = running.lines().find_map(|line| line.strip_prefix("running ")?.split(' ').next()?.parse::<usize>().ok());
+    let Some(total) = total else { return "still running".to_owned() };
+    let outcomes = running.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... "));
+    // With one thread, the harness prints the name of a test at its start.
+    let ended: Vec<_> = outcomes.filter(|(_, outcome)| !outcome.is_empty()).collect();
+    let failed: Vec<_> = ended.iter().filter(|(_, outcome)| *outcome == "FAILED").map(|(name, _)| *name).collect();
+    let failed = failed.first().map(|first| format!("; {} failed, first {first}", failed.len())).unwrap_or_default();
+    format!("{} of {total} tests{failed}", ended.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_counts_the_ended_tests_of_the_last_program() {
+        let first = "\nrunning 1 test\ntest a ... ok\n\ntest result: ok. 1 passed\n";
+        let second = "\nrunning 4 tests\ntest b has been running for over 60 seconds\ntest c ... ok\ntest d ... ";
+        assert_eq!(summary(first), "still running");
+        assert_eq!(summary(&format!("{first}{second}")), "1 of 4 tests");
+        assert_eq!(summary(&format!("{first}{second}FAILED\n")), "2 of 4 tests; 1 failed, first d");
+    }
+}
