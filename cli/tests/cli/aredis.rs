@@ -124,7 +124,7 @@ async fn aredis_and_bellwether_read_each_others_entries_and_share_locks() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn aredis_layout_keeps_tenants_and_locks_apart_on_a_cluster() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let runtime = runtime(&cluster.url()).await;
     let tenants = ["a", "b"].map(|id| runtime.tenant(id, GuestPolicy::default().prefix(format!("{id}:"))).unwrap());
     let [one, other] = tenants.each_ref().map(|tenant| tenant.caches().cache("shop").open().unwrap());

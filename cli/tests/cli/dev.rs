@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use bellwether_tests::wait::PATIENCE;
+
 use crate::call::built;
 use crate::serve::{get, terminate};
 use crate::support::{Ended, bellwether, finish};
@@ -52,7 +54,7 @@ impl Project {
     fn shows(&self, text: &str, times: usize) {
         let began = Instant::now();
         while self.read("output").matches(text).count() < times {
-            assert!(began.elapsed() < Duration::from_mins(2), "not {times} times {text:?} in {}", self.read("output"));
+            assert!(began.elapsed() < PATIENCE, "not {times} times {text:?} in {}", self.read("output"));
             std::thread::sleep(Duration::from_millis(20));
         }
     }

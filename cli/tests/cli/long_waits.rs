@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::time::{Duration, Instant};
 
+use bellwether_tests::wait::PATIENCE;
+
 use crate::metrics::{free_port, scrape};
 use crate::shared::component;
 use crate::support::{finish, redis, run, start};
@@ -14,7 +16,7 @@ fn log_of_long_wait(command: &[&str], rest: &[&str]) -> String {
     let mut child = start(&redis.url(), &[command, &["--metrics", &format!("127.0.0.1:{port}"), "--"], rest].concat());
     let began = Instant::now();
     while !scrape(port).contains("bellwether_lock_long_waits{kind=\"simple\",type=\"lock\"} 1\n") {
-        assert!(began.elapsed() < Duration::from_mins(1), "{:?} {}", child.kill(), scrape(port));
+        assert!(began.elapsed() < PATIENCE, "{:?} {}", child.kill(), scrape(port));
         std::thread::sleep(Duration::from_millis(200));
     }
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);

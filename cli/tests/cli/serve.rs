@@ -3,16 +3,17 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bellwether_tests::OciRegistry;
+use bellwether_tests::wait::PATIENCE;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::metrics::{free_port, scrape};
 use crate::shared::component;
-use crate::support::{bellwether, finish, redis, run, until};
+use crate::support::{before_default_timeouts, bellwether, finish, redis, run, until};
 
 mod clients;
 mod encryption;
@@ -50,7 +51,7 @@ impl Serving {
     /// Begins a request that has these further lines in its head.
     fn send(&self, method: &str, path: &str, lines: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_mins(1))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         write!(stream, "{method} {path} HTTP/1.1\r\nHost: example.com\r\nConnection: close\r\n{lines}\r\n").unwrap();
         stream
     }
@@ -191,7 +192,7 @@ fn serve_uses_instances_again_as_the_flag_or_the_configuration_says() {
     assert!(run(&["serve", guest, "--reuse", "0"]).failed(2).contains("--reuse"));
 }
 
-/// Another build of `test-http`, whose code is cached. The compiler has a low priority, so beside other tests it can take any time.
+/// Another build of `test-http`, whose code is cached.
 fn second_build() -> tempfile::NamedTempFile {
     let (wasm, file) = (std::fs::read(component("test-http")).unwrap(), tempfile::NamedTempFile::new().unwrap());
     let at = wasm.windows(7).position(|bytes| bytes == b"build 1").unwrap();
@@ -210,7 +211,7 @@ fn serve_loads_a_changed_component_again() {
     std::fs::copy(second_build(), &file).unwrap();
     let began = Instant::now();
     while !get(&address, "/build").contains("build 2") {
-        assert!(began.elapsed().as_secs() < 120, "it is not loaded again");
+        assert!(began.elapsed() < PATIENCE, "it is not loaded again");
         std::thread::sleep(Duration::from_millis(100));
     }
     terminate(&child);
@@ -228,7 +229,7 @@ fn serve_follows_a_tag_in_a_registry() {
     run(&["push", next.path().to_str().unwrap(), &tag]).ok();
     let began = Instant::now();
     while !serving.get("/build", "").contains("build 2") {
-        assert!(began.elapsed().as_secs() < 180, "it is not loaded again");
+        assert!(began.elapsed() < PATIENCE, "it is not loaded again");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -328,58 +329,57 @@ fn serve_names_no_tenant_for_a_component_without_configuration() {
     assert!(notes.iter().any(|line| line == "on purpose") && !notes.concat().contains("tenant="), "{notes:#?}");
 }
 
-/// How long clients send requests in the next test.
-const LOAD: Duration = Duration::from_mins(1);
+mod floods {
+    use super::*;
 
-#[test]
-fn serve_loses_no_request_while_its_component_and_the_store_change() {
-    let mut redis = redis();
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("app.wasm");
-    let second = second_build();
-    std::fs::copy(component("test-http"), &file).unwrap();
-    let (child, address) = serve(&[file.to_str().unwrap(), "--watch", "--store", &redis.url()]);
-    let (ends, store_is_away) = (Instant::now() + LOAD, AtomicBool::new(false));
-    let client = |path: &'static str, needs_store: bool| {
-        let (address, store_is_away) = (&address, &store_is_away);
-        move || {
-            let mut answered = 0;
-            while Instant::now() < ends {
+    #[test]
+    fn serve_loses_no_request_while_its_component_and_the_store_change() {
+        let mut redis = redis();
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("app.wasm");
+        let second = second_build();
+        std::fs::copy(component("test-http"), &file).unwrap();
+        let (child, address) = serve(&[file.to_str().unwrap(), "--watch", "--store", &redis.url()]);
+        let (has_ended, store_is_away) = (AtomicBool::new(false), AtomicBool::new(false));
+        let paths = [("/hello", false), ("/build", false), ("/count/home", true), ("/count/other", true)];
+        let answered = paths.map(|_| AtomicU32::new(0));
+        let client = |index: usize| {
+            let ((path, needs_store), began) = (paths[index], Instant::now());
+            while !has_ended.load(Relaxed) {
+                assert!(began.elapsed() < PATIENCE, "the changes do not end");
                 let was_away = store_is_away.load(Relaxed);
-                let answer = get(address, path);
+                let answer = get(&address, path);
                 let can_fail = needs_store && (was_away || store_is_away.load(Relaxed));
                 assert!(
                     answer.starts_with("HTTP/1.1 200") || can_fail && answer.starts_with("HTTP/1.1 50"),
                     "{path}: {answer:?}"
                 );
-                answered += 1;
+                answered[index].fetch_add(1, Relaxed);
             }
-            answered
-        }
-    };
-    std::thread::scope(|scope| {
-        let clients = [("/hello", false), ("/build", false), ("/count/home", true), ("/count/other", true)];
-        let clients = clients.map(|(path, needs_store)| scope.spawn(client(path, needs_store)));
-        std::thread::sleep(LOAD / 10);
-        std::fs::copy(&second, &file).unwrap();
-        std::thread::sleep(LOAD / 10);
-        store_is_away.store(true, Relaxed);
-        redis.kill();
-        std::thread::sleep(Duration::from_secs(1));
-        redis.restart().unwrap();
-        // Connections come back within the time for one.
-        std::thread::sleep(Duration::from_secs(3));
-        store_is_away.store(false, Relaxed);
-        for client in clients {
-            let answered: u32 = client.join().unwrap();
-            assert!(answered > 20, "{answered}");
-        }
-    });
-    let changed = Instant::now();
-    while !get(&address, "/build").contains("build 2") {
-        assert!(changed.elapsed() < Duration::from_mins(2), "the component is not replaced");
-        std::thread::sleep(Duration::from_millis(50));
+        };
+        std::thread::scope(|scope| {
+            let clients = [0, 1, 2, 3].map(|index| scope.spawn(move || client(index)));
+            let wait_for_answers = || {
+                let before = answered.each_ref().map(|count| count.load(Relaxed));
+                // A client that has ended has failed, and the scope reports that.
+                let is_done = |index: usize| clients[index].is_finished() || answered[index].load(Relaxed) > before[index] + 200;
+                until("each client has further answers", || (0..clients.len()).all(is_done));
+            };
+            wait_for_answers();
+            std::fs::copy(&second, &file).unwrap();
+            until("the component is replaced", || get(&address, "/build").contains("build 2"));
+            wait_for_answers();
+            store_is_away.store(true, Relaxed);
+            redis.kill();
+            std::thread::sleep(Duration::from_secs(1));
+            redis.restart().unwrap();
+            // Connections come back within the time for one.
+            std::thread::sleep(Duration::from_secs(3));
+            store_is_away.store(false, Relaxed);
+            wait_for_answers();
+            has_ended.store(true, Relaxed);
+        });
+        terminate(&child);
+        finish(child);
     }
-    terminate(&child);
-    finish(child);
 }

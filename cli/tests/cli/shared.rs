@@ -23,6 +23,6 @@ pub(crate) fn component(package: &str) -> PathBuf {
 
 /// The address of a cluster for tests that cause no fault, and that look only at caches or tenants of their own.
 pub(crate) fn cluster_url() -> String {
-    static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start_shared().unwrap());
+    static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start().unwrap());
     CLUSTER.url()
 }

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 
 /// The path of the program.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_bellwether");
@@ -134,10 +135,19 @@ pub(crate) fn http_get(address: &str, path: &str) -> io::Result<String> {
 }
 
 /// Waits until a condition holds.
-pub(crate) fn until(what: &str, mut so: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, so: impl FnMut() -> bool) {
+    within(PATIENCE, what, so);
+}
+
+/// The same for a condition that a default time-out of the program would also bring about. The shortest of those is 30 s.
+pub(crate) fn before_default_timeouts(what: &str, so: impl FnMut() -> bool) {
+    within(Duration::from_secs(20), what, so);
+}
+
+fn within(limit: Duration, what: &str, mut so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !so() {
-        assert!(began.elapsed() < Duration::from_secs(20), "not within 20 s: {what}");
+        assert!(began.elapsed() < limit, "not within {limit:?}: {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }

@@ -11,6 +11,7 @@ use bellwether::lock::Guard;
 use bellwether::store::StoreBuilder;
 use bellwether_tests::commands::Counting;
 use bellwether_tests::process::{Process, directory};
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server, ServerOptions};
 
 use crate::metrics::free_port;
@@ -82,7 +83,7 @@ impl Terminal {
             if so(&screen) {
                 return screen;
             }
-            assert!(began.elapsed() < Duration::from_mins(1), "not within a minute: {what}\n{screen}");
+            assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}\n{screen}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -275,51 +276,53 @@ fn top_shows_control_characters_of_labels_as_text() {
     terminal.shows(r"c\u{1b}[2Jd");
 }
 
-/// With a million keys and 300 locks, one scan is followed by updates that read only the locks on the screen.
-fn load_is_bounded(store: &str, primaries: &[&Server]) {
-    const KEYS: u64 = 1_000_000;
-    const PART: u64 = 20_000;
-    let mut holder = Holder::of(store, (0..300).map(|n| format!("job-{n:03}")));
-    for (part, primary) in (0..KEYS / PART).zip(primaries.iter().cycle()) {
-        primary.command::<()>(&["DEBUG", "POPULATE", &PART.to_string(), &part.to_string()]).unwrap();
+mod floods {
+    use super::*;
+
+    /// With a million keys and 300 locks, one scan is followed by updates that read only the locks on the screen.
+    fn load_is_bounded(store: &str, primaries: &[&Server]) {
+        const KEYS: u64 = 1_000_000;
+        const PART: u64 = 20_000;
+        let mut holder = Holder::of(store, (0..300).map(|n| format!("job-{n:03}")));
+        for (part, primary) in (0..KEYS / PART).zip(primaries.iter().cycle()) {
+            primary.command::<()>(&["DEBUG", "POPULATE", &PART.to_string(), &part.to_string()]).unwrap();
+        }
+        let mut countings: Vec<_> = primaries.iter().map(|primary| Counting::on(primary).unwrap()).collect();
+        let mut count = |command| countings.iter_mut().map(|counting| counting.so_far().unwrap().of(command)).sum::<u64>();
+        let terminal = Terminal::top(&format!("--store {store}"));
+        let started = Instant::now();
+        let screen = terminal.shows("1 to 35 of 300");
+        let scan_time = started.elapsed();
+        assert!(screen.contains("next scan for new locks in "), "{screen}");
+        let (began, scans, scripts) = (Instant::now(), count("scan"), count("evalsha"));
+        assert!((KEYS / 510..KEYS / 490).contains(&scans), "{scans} commands are not one scan");
+
+        holder.release_first();
+        terminal.until("the released lock is gone", |screen| !screen.contains("job-000") && screen.contains("Held locks: 299,"));
+        let _again = Holder::of(store, ["job-000".to_owned()]);
+        terminal.shows("job-000");
+        // The pause is 20 times as long as the scan. Counting a part of it leaves room for a loaded machine.
+        std::thread::sleep((scan_time * 3).saturating_sub(began.elapsed()));
+        let scripts = count("evalsha") - scripts;
+        assert_eq!(count("scan"), scans);
+        // An update reads 35 locks and the released one. This test has sent a few scripts too.
+        let updates = u64::try_from(began.elapsed().as_millis() / 100 + 2).unwrap();
+        assert!(scripts <= 36 * updates + 4, "{scripts} scripts in at most {updates} updates");
     }
-    let mut countings: Vec<_> = primaries.iter().map(|primary| Counting::on(primary).unwrap()).collect();
-    let mut count = |command| countings.iter_mut().map(|counting| counting.so_far().unwrap().of(command)).sum::<u64>();
-    let terminal = Terminal::top(&format!("--store {store}"));
-    let started = Instant::now();
-    let screen = terminal.shows("1 to 35 of 300");
-    let scan_time = started.elapsed();
-    assert!(screen.contains("next scan for new locks in "), "{screen}");
-    let (began, scans, scripts) = (Instant::now(), count("scan"), count("evalsha"));
-    assert!((KEYS / 510..KEYS / 490).contains(&scans), "{scans} commands are not one scan");
 
-    holder.release_first();
-    terminal.until("the released lock is gone", |screen| !screen.contains("job-000") && screen.contains("Held locks: 299,"));
-    let _again = Holder::of(store, ["job-000".to_owned()]);
-    terminal.shows("job-000");
-    // The pause is 20 times as long as the scan. Counting a part of it leaves room for a loaded machine.
-    std::thread::sleep((scan_time * 3).saturating_sub(began.elapsed()));
-    let scripts = count("evalsha") - scripts;
-    assert_eq!(count("scan"), scans);
-    // An update reads 35 locks and the released one. This test has sent a few scripts too.
-    let updates = u64::try_from(began.elapsed().as_millis() / 100 + 2).unwrap();
-    assert!(scripts <= 36 * updates + 4, "{scripts} scripts in at most {updates} updates");
-}
+    fn with_debug() -> ServerOptions {
+        ServerOptions::default().with(&["enable-debug-command", "yes"])
+    }
 
-fn with_debug() -> ServerOptions {
-    ServerOptions::default().with(&["enable-debug-command", "yes"])
-}
+    #[test]
+    fn top_has_a_bounded_load_on_a_server_with_a_million_keys() {
+        let redis = Server::start_with(with_debug()).unwrap();
+        load_is_bounded(&redis.url(), &[&redis]);
+    }
 
-#[test]
-fn top_has_a_bounded_load_on_a_server_with_a_million_keys() {
-    let redis = Server::start_with(with_debug()).unwrap();
-    load_is_bounded(&redis.url(), &[&redis]);
-}
-
-#[test]
-fn top_has_a_bounded_load_on_a_cluster_with_a_million_keys() {
-    let cluster = Cluster::start_with(&with_debug()).unwrap();
-    // A node answers nobody while it creates its keys.
-    cluster.forbid_failovers().unwrap();
-    load_is_bounded(&cluster.url(), &cluster.primaries().unwrap());
+    #[test]
+    fn top_has_a_bounded_load_on_a_cluster_with_a_million_keys() {
+        let cluster = Cluster::start_with(&with_debug()).unwrap();
+        load_is_bounded(&cluster.url(), &cluster.primaries().unwrap());
+    }
 }

@@ -36,7 +36,8 @@ async fn configured(url: &str, step: &Value) -> Cache {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tune_gives_steps_by_which_no_read_fails() {
-    let (cluster, folder, zstd) = (Cluster::start().unwrap(), tempfile::tempdir().unwrap(), component("stage-zstd"));
+    let (cluster, folder, zstd) =
+        (Cluster::start_without_replicas().unwrap(), tempfile::tempdir().unwrap(), component("stage-zstd"));
     let (url, zstd) = (cluster.url(), zstd.to_str().unwrap());
     let mut older = filled(&url, 1000).await;
     let changes =

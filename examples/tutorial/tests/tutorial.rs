@@ -16,6 +16,7 @@ use std::{env, fs, iter, thread};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bellwether_tests::component::{component, target};
 use bellwether_tests::process::{directory, free_port};
+use bellwether_tests::wait::PATIENCE;
 
 #[allow(dead_code, reason = "this test reads one page")]
 #[path = "../../../tests/docs/src/markdown.rs"]
@@ -25,9 +26,6 @@ const PAGE: &str = include_str!("../../../docs/tutorial.md");
 
 /// The page's ports. The test uses free ones in their place.
 const PORTS: [&str; 7] = ["3000", "7001", "7002", "7003", "7004", "7005", "7006"];
-
-/// How long a command may be silent. It may compile a component, or wait for the failover.
-const PATIENCE: Duration = Duration::from_mins(3);
 
 /// The line that follows the output of a command.
 const PROMPT: &str = "<the command has ended>";

@@ -6,8 +6,16 @@ use std::io;
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 const NICENESS: i32 = 10;
 
+/// Tests that are not about priorities turn them off. Beside other work, their guests would get a hundredth of a core.
+fn is_turned_off() -> bool {
+    cfg!(debug_assertions) && std::env::var_os("BELLWETHER_TEST_USUAL_PRIORITY").is_some()
+}
+
 /// On Linux, this covers the calling thread and those that it starts later.
 pub(crate) fn lower_for_process() -> io::Result<()> {
+    if is_turned_off() {
+        return Ok(());
+    }
     cfg_select! {
         any(target_os = "linux", target_os = "macos") => Ok(rustix::process::setpriority_process(None, NICENESS)?),
         _ => Err(io::ErrorKind::Unsupported.into()),
@@ -15,6 +23,9 @@ pub(crate) fn lower_for_process() -> io::Result<()> {
 }
 
 pub(crate) fn lower_for_thread() -> io::Result<()> {
+    if is_turned_off() {
+        return Ok(());
+    }
     cfg_select! {
         target_os = "linux" => {
             rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS)?;

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, Mutex, Once, OnceLock};
 use bellwether::Runtime;
 use bellwether::runtime::{CodeCache, ComponentDigest, Wasm};
 
-/// The code cache of all tests that are not about the code cache.
+/// The code cache of all tests that are not about the code cache. `cargo xtask test` gives it to the other test programs too.
 pub(crate) fn code_cache() -> CodeCache {
     CodeCache::Directory(Path::new(env!("CARGO_TARGET_TMPDIR")).join("code"))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bellwether::error::{Error, Invalid, WrongDigest};
 use bellwether::runtime::{CodeCache, ComponentDigest, ComponentSource, StageLimits, StageOptions};
 use bellwether::{GuestPolicy, Runtime};
+use bellwether_tests::wait::PATIENCE;
 
 /// A program that is small enough to compile at once. Each number gives other bytes.
 pub(crate) fn program(number: usize) -> Vec<u8> {
@@ -102,7 +103,7 @@ async fn stages_that_never_start_keep_no_turn_of_the_compiler() {
         }
         runtime.tenant("shop", GuestPolicy::default()).unwrap().load(program(1)).await
     };
-    let loaded = tokio::time::timeout(Duration::from_mins(2), load).await;
+    let loaded = tokio::time::timeout(PATIENCE, load).await;
     runtime.shutdown_within(Duration::ZERO).await;
     loaded.unwrap().unwrap();
 }

@@ -251,24 +251,6 @@ impl meeting_wit::MeetingImports for Place {
     }
 }
 
-#[test]
-fn ten_thousand_calls_of_plugins_are_in_progress_at_once() {
-    // They need three quarters of the mappings of a process.
-    crate::process_budget::alone("-c 0", async |_| {
-        let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
-        let plugins = runtime
-            .platform_functions(|linker| meeting_wit::Meeting::add_to_linker::<_, HasSelf<Place>>(linker, Host::own))
-            .unwrap();
-        let tenant = unlisted(&runtime, granted());
-        let plugin = tenant.load_plugin_with::<meeting_wit::Meeting>(&plugins, wat::parse_str(MEETING).unwrap()).await.unwrap();
-        let calls = (0..10_000).map(|_| {
-            let plugin = plugin.clone();
-            tokio::spawn(async move { plugin.call(|meeting, store| Box::pin(meeting.call_come(store))).await })
-        });
-        futures_util::future::try_join_all(calls.map(async |call| call.await.unwrap())).await.unwrap();
-    });
-}
-
 #[tokio::test]
 async fn warm_plugin_has_a_new_instance_for_each_call() {
     let (_runtime, rule) = rule().await;
@@ -278,4 +260,27 @@ async fn warm_plugin_has_a_new_instance_for_each_call() {
     }
     assert!(matches!(misbehave(&rule, "trap").await, Err(GuestError::Trapped { .. })));
     assert_eq!(rule.call(|rule, store| Box::pin(rule.call_calls(store))).await, Ok(1));
+}
+
+mod floods {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_calls_of_plugins_are_in_progress_at_once() {
+        // They need three quarters of the mappings of a process.
+        crate::process_budget::alone("-c 0", async |_| {
+            let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
+            let plugins = runtime
+                .platform_functions(|linker| meeting_wit::Meeting::add_to_linker::<_, HasSelf<Place>>(linker, Host::own))
+                .unwrap();
+            let tenant = unlisted(&runtime, granted());
+            let plugin =
+                tenant.load_plugin_with::<meeting_wit::Meeting>(&plugins, wat::parse_str(MEETING).unwrap()).await.unwrap();
+            let calls = (0..10_000).map(|_| {
+                let plugin = plugin.clone();
+                tokio::spawn(async move { plugin.call(|meeting, store| Box::pin(meeting.call_come(store))).await })
+            });
+            futures_util::future::try_join_all(calls.map(async |call| call.await.unwrap())).await.unwrap();
+        });
+    }
 }

@@ -8,13 +8,14 @@ use std::time::Duration;
 use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{CallLimits, CodeCache, Plugin, Plugins, Tenant};
 use bellwether::{Error, GuestError, GuestPolicy, Runtime, RuntimeBuilder, call};
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::sync::RwLock;
 use tokio::task::JoinHandle;
 
 use crate::fixtures::granted;
-use crate::tenants::harness::{DAY, KINDS, PATIENCE, runtime, until, with_quotas};
+use crate::tenants::harness::{DAY, KINDS, runtime, until, with_quotas};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {

@@ -11,6 +11,7 @@ use bellwether::oci::{Login, Reference, Registries, Registry};
 use bellwether::runtime::{CodeCache, CompileLimits, ComponentDigest, ComponentSource, StageOptions};
 use bellwether::{GuestPolicy, GuestRun, Runtime, RuntimeBuilder, Tenant};
 use bellwether_tests::OciRegistry;
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
 use serde_json::json;
 
@@ -263,7 +264,6 @@ async fn pull_that_hangs_delays_no_other_load() {
         tenant.load(program(2)).await.unwrap();
         tenant.remove().await;
     };
-    let (hung, ()) =
-        tokio::time::timeout(Duration::from_mins(2), async { tokio::join!(tenant.load(silent.app()), others) }).await.unwrap();
+    let (hung, ()) = tokio::time::timeout(PATIENCE, async { tokio::join!(tenant.load(silent.app()), others) }).await.unwrap();
     assert!(hung.unwrap_err().to_string().contains("was removed"));
 }

@@ -18,7 +18,7 @@ fn serve_frees_the_places_of_clients_that_stand_still() {
         stream.set_read_timeout(Some(8 * IDLE)).unwrap();
         assert_eq!(stream.read(&mut [0]).unwrap(), 0);
     }
-    until("both places are free", || {
+    before_default_timeouts("both places are free", || {
         let naps = [(); 2].map(|()| serving.send("GET", "/nap/1500", ""));
         naps.into_iter().all(|nap| std::io::read_to_string(nap).unwrap().starts_with("HTTP/1.1 200"))
     });

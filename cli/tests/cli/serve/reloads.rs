@@ -50,7 +50,7 @@ impl Reloading {
     fn notes_until(&self, text: &str) -> String {
         let mut notes = String::new();
         while !notes.contains(text) {
-            notes += &(self.notes.recv_timeout(Duration::from_mins(3)).expect(&notes) + "\n");
+            notes += &(self.notes.recv_timeout(PATIENCE).expect(&notes) + "\n");
         }
         notes
     }
@@ -73,7 +73,7 @@ impl Reloading {
         self.write("bellwether.toml", format!("version = 1\n{config}"));
         signal(&self.serving.child, Signal::HUP);
         while !notes.contains("reloaded") {
-            assert!(began.elapsed() < Duration::from_mins(3), "{notes}");
+            assert!(began.elapsed() < PATIENCE, "{notes}");
             notes.extend(self.notes.recv_timeout(Duration::from_millis(500)).map(|line| line + "\n"));
             served += 1;
             assert_eq!(self.served(host), served.to_string(), "{notes}");
@@ -322,38 +322,6 @@ const SILENT: &str = r#"(component
     (instance $exports (export "handle" (func $handle)))
     (export "wasi:http/incoming-handler@0.2.0" (instance $exports)))"#;
 
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
-fn reload_a_thousand_times_leaks_nothing() {
-    let server = Reloading::start(&guest("a", ""), &[]);
-    server.write("silent.wasm", wat::parse_str(SILENT).unwrap());
-    let silent = |name: &str, settings: &str| guest(name, settings).replace("app.wasm", "silent.wasm");
-    // Each reload changes a guest, adds one and removes one, or fails after it has prepared that.
-    let reload = |round: u32| {
-        let changed =
-            silent("a", &format!("quotas.calls = {}", round + 1)).replace("guest = \"a\"", "guest = \"a\"\ncache = \"pages\"");
-        let config = changed + &silent(&format!("g{round}"), "");
-        if round % 10 == 9 {
-            assert!(server.try_reload(&(config + &silent("z", "memory = \"1KiB\""))).contains("nothing has changed"));
-        } else {
-            server.reload(&config);
-        }
-    };
-    let usage = || {
-        let of_process = |name: &str| format!("/proc/{}/{name}", server.serving.child.id());
-        let status = fs::read_to_string(of_process("status")).unwrap();
-        let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.trim().strip_suffix(" kB")?.parse().ok());
-        let count = |name| fs::read_dir(of_process(name)).unwrap().count();
-        [kib.unwrap(), count("fd"), count("task"), fs::read_to_string(of_process("maps")).unwrap().lines().count()]
-    };
-    (0..200).for_each(reload);
-    let before = usage();
-    (200..1000).for_each(reload);
-    let after = usage();
-    let allowed = [1024, 4, 8, 64];
-    assert!((0..4).all(|at| after[at] <= before[at] + allowed[at]), "KiB, files, threads, mappings: {before:?}, {after:?}");
-}
-
 /// Starts a server at a terminal of its own, sends it SIGHUP, and then closes the terminal.
 const TERMINAL: &str = r#"
 import os, pty, signal, sys
@@ -376,4 +344,40 @@ fn sighup_of_a_closed_terminal_ends_the_server() {
     let mut python = Command::new("python3");
     python.args(["-c", TERMINAL, PROGRAM, "serve", "--listen", "127.0.0.1:0"]).arg(component("test-http-0-2"));
     assert!(python.env_remove("BELLWETHER_CONFIG").status().unwrap().success());
+}
+
+mod long_runs {
+    use super::*;
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
+    fn reload_a_thousand_times_leaks_nothing() {
+        let server = Reloading::start(&guest("a", ""), &[]);
+        server.write("silent.wasm", wat::parse_str(SILENT).unwrap());
+        let silent = |name: &str, settings: &str| guest(name, settings).replace("app.wasm", "silent.wasm");
+        // Each reload changes a guest, adds one and removes one, or fails after it has prepared that.
+        let reload = |round: u32| {
+            let changed = silent("a", &format!("quotas.calls = {}", round + 1))
+                .replace("guest = \"a\"", "guest = \"a\"\ncache = \"pages\"");
+            let config = changed + &silent(&format!("g{round}"), "");
+            if round % 10 == 9 {
+                assert!(server.try_reload(&(config + &silent("z", "memory = \"1KiB\""))).contains("nothing has changed"));
+            } else {
+                server.reload(&config);
+            }
+        };
+        let usage = || {
+            let of_process = |name: &str| format!("/proc/{}/{name}", server.serving.child.id());
+            let status = fs::read_to_string(of_process("status")).unwrap();
+            let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.trim().strip_suffix(" kB")?.parse().ok());
+            let count = |name| fs::read_dir(of_process(name)).unwrap().count();
+            [kib.unwrap(), count("fd"), count("task"), fs::read_to_string(of_process("maps")).unwrap().lines().count()]
+        };
+        (0..200).for_each(reload);
+        let before = usage();
+        (200..1000).for_each(reload);
+        let after = usage();
+        let allowed = [1024, 4, 8, 64];
+        assert!((0..4).all(|at| after[at] <= before[at] + allowed[at]), "KiB, files, threads, mappings: {before:?}, {after:?}");
+    }
 }

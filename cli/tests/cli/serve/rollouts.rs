@@ -52,7 +52,7 @@ fn serve_is_ready_from_its_load_until_sigterm_whatever_the_store_does() {
         let head = ask(&mut stream, "/hello");
         assert!(head.starts_with("HTTP/1.1 200") && head.contains("connection: close"), "{head}");
     }
-    until("further signals end it", || {
+    before_default_timeouts("further signals end it", || {
         terminate(&serving.child);
         serving.child.try_wait().unwrap().is_some()
     });
@@ -88,7 +88,7 @@ fn serve_answers_requests_that_cross_its_end() {
     terminate(&serving.child);
     let began = Instant::now();
     signal(&serving.child, Signal::CONT);
-    until("it has stopped listening", || TcpStream::connect(&serving.address).is_err());
+    before_default_timeouts("it has stopped listening", || TcpStream::connect(&serving.address).is_err());
     let _ = idle.write_all(b"GET /hello HTTP/1.1\r\nHost: example.com\r\n\r\n");
     // On a busy machine, this client can miss the second for which its connection stays open.
     let is_late = began.elapsed() >= Duration::from_secs(1);

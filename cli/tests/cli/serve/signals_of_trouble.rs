@@ -28,10 +28,10 @@ fn every_request_is_counted_once_however_it_ends() {
     for _ in 0..20 {
         drop(serving.send("GET", "/nap/3600000", ""));
     }
-    until("the clients have left", || requests("\"499\"") == 21);
+    before_default_timeouts("the clients have left", || requests("\"499\"") == 21);
 
     serving.send("GET", "/hang-later", "").read_exact(&mut [0; 12]).unwrap();
-    until("the client has left during the body", || incomplete("\"client\"") == 1);
+    before_default_timeouts("the client has left during the body", || incomplete("\"client\"") == 1);
     for (method, path) in [("GET", "/hello"), ("HEAD", "/hello"), ("GET", "/announced"), ("GET", "/big/1000000")] {
         std::io::read_to_string(serving.send(method, path, "")).unwrap();
     }
@@ -55,7 +55,7 @@ fn upload_that_stands_still_counts_as_the_timeout_of_its_client() {
     let (mut command, port) = with_metrics(&["--idle-timeout", "2s", "--timeout", "1h"]);
     let serving = Serving::of(&mut command);
     let _upload = serving.send("POST", "/upload", "Content-Length: 10\r\n");
-    until("it is counted", || sum(port, "bellwether_http_requests_total", "\"408\"") == 1);
+    before_default_timeouts("it is counted", || sum(port, "bellwether_http_requests_total", "\"408\"") == 1);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use bellwether_tests::{Cluster, component, without_proc};
 
 #[test]
 fn demo_shows_one_computation_rising_fences_and_a_smaller_entry() {
-    let cluster = Cluster::start().unwrap();
+    let cluster = Cluster::start_without_replicas().unwrap();
     let ordinary = ["memory:".to_owned(), cluster.url()].map(|store| (Command::new("env"), store));
     for (mut command, store) in ordinary.into_iter().chain(without_proc().map(|command| (command, "memory:".to_owned()))) {
         let components = ["example-crowd", "example-lz4"].map(|package| component(package).unwrap());

@@ -3,6 +3,7 @@
 
 use bellwether::runtime::{Capture, Output};
 use bellwether::store::memory::MemoryStore;
+use bellwether_tests::wait::PATIENCE;
 
 use super::*;
 
@@ -13,7 +14,7 @@ async fn printed(stdout: &Capture, what: &str) {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
     };
-    assert!(tokio::time::timeout(std::time::Duration::from_mins(1), found).await.is_ok(), "{}", stdout.text());
+    assert!(tokio::time::timeout(PATIENCE, found).await.is_ok(), "{}", stdout.text());
 }
 
 #[tokio::test]

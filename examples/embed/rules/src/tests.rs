@@ -8,6 +8,7 @@ use std::time::Duration;
 use bellwether::oci::{Registries, Registry};
 use bellwether::runtime::ComponentDigest;
 use bellwether::{Error, Runtime};
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{OciRegistry, component};
 use futures_util::future::join_all;
 use tokio::sync::Barrier;
@@ -115,7 +116,6 @@ async fn author_whose_rule_cannot_be_loaded_can_try_again() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 async fn author_is_pulled_updated_and_given_more_calls_under_load_without_a_failed_call() {
     const CUSTOMERS: usize = 4;
-    const PATIENCE: Duration = Duration::from_mins(10);
     let registry = OciRegistry::start().unwrap();
     let registries = Registries::default().with(Registry::new(registry.host()).unwrap());
     let [first, second] = ["example-loyalty", "example-clearance"].map(|name| std::fs::read(component(name).unwrap()).unwrap());

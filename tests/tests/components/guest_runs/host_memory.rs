@@ -17,9 +17,6 @@ const MAX_PEAK: usize = 700 * MIB;
 /// What the child process reads from its environment: the store, the command of the guest, and its deadline in milliseconds.
 const TASK: [&str; 3] = ["BELLWETHER_TEST_STORE", "BELLWETHER_TEST_GUEST", "BELLWETHER_TEST_DEADLINE"];
 
-/// Ends a guest that hangs. One that computes has a low priority, and can get a hundredth of a core on a busy machine.
-const LONG: Duration = Duration::from_mins(5);
-
 /// How a guest ended in a process of its own.
 #[derive(Debug)]
 struct Measured {
@@ -85,26 +82,30 @@ async fn server() -> Server {
     server
 }
 
-#[tokio::test]
-#[cfg_attr(not(target_os = "linux"), ignore = "it reads the peak of the memory from /proc")]
-async fn thousand_large_results_use_little_memory_and_do_not_delay_the_deadline() {
-    // Compiles the guest, so that this is not measured.
-    drop(probe().await);
-    let server = server().await;
-    for key in ["packed", "noise"] {
-        let deadline = Duration::from_secs(3);
-        for millis in [0, 1_000] {
-            let measured = measure(&server, &format!("cache flood large {key} 1000 {millis}"), deadline);
-            println!("{key} {millis}: {measured:?}");
-            assert!(measured.end.starts_with("Err(Deadline {") || measured.was_flooded(1000), "{key}: {measured:?}");
-            assert!(measured.peak < MAX_PEAK, "{key}: {measured:?}");
-            assert!(measured.took < deadline + Duration::from_secs(2), "{key}: {measured:?}");
+mod floods {
+    use super::*;
+
+    #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it reads the peak of the memory from /proc")]
+    async fn thousand_large_results_use_little_memory_and_do_not_delay_the_deadline() {
+        // Compiles the guest, so that this is not measured.
+        drop(probe().await);
+        let server = server().await;
+        for key in ["packed", "noise"] {
+            let deadline = Duration::from_secs(3);
+            for millis in [0, 1_000] {
+                let measured = measure(&server, &format!("cache flood large {key} 1000 {millis}"), deadline);
+                println!("{key} {millis}: {measured:?}");
+                assert!(measured.end.starts_with("Err(Deadline {") || measured.was_flooded(1000), "{key}: {measured:?}");
+                assert!(measured.peak < MAX_PEAK, "{key}: {measured:?}");
+                assert!(measured.took < deadline + Duration::from_secs(2), "{key}: {measured:?}");
+            }
+            // On a busy machine the deadline above comes before the peak.
+            let whole = measure(&server, &format!("cache flood large {key} 100 1000"), PATIENCE);
+            println!("{key}: {whole:?}");
+            assert!(whole.was_flooded(100) && whole.peak < MAX_PEAK, "{key}: {whole:?}");
+            let few = measure(&server, &format!("cache flood large {key} 20 0"), PATIENCE);
+            assert!(few.end.contains("20 values of Some(Ok(Some(15728645)))"), "{key}: {few:?}");
         }
-        // On a busy machine the deadline above comes before the peak.
-        let whole = measure(&server, &format!("cache flood large {key} 100 1000"), LONG);
-        println!("{key}: {whole:?}");
-        assert!(whole.was_flooded(100) && whole.peak < MAX_PEAK, "{key}: {whole:?}");
-        let few = measure(&server, &format!("cache flood large {key} 20 0"), LONG);
-        assert!(few.end.contains("20 values of Some(Ok(Some(15728645)))"), "{key}: {few:?}");
     }
 }

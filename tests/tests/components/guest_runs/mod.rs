@@ -23,6 +23,7 @@ use std::time::Duration;
 use bellwether::guest::Grant;
 use bellwether::runtime::{Capture, ExitStatus, Output};
 use bellwether::{CallLimits, Guest, GuestError, GuestPolicy, GuestRun, Locks, Runtime, RuntimeBuilder};
+use bellwether_tests::wait::PATIENCE;
 
 use crate::compiled::{code_cache, compiled};
 use crate::fixtures::{granted, unlisted, within};
@@ -80,7 +81,7 @@ async fn run_with(guest: &Guest, args: &str, given: GuestRun) -> Ran {
     let (stdout, stderr) = (Capture::default(), Capture::default());
     let given =
         given.args(args.split_whitespace()).stdout(Output::Capture(stdout.clone())).stderr(Output::Capture(stderr.clone()));
-    let end = tokio::time::timeout(Duration::from_mins(2), guest.run(given)).await.expect("the guest does not end");
+    let end = tokio::time::timeout(PATIENCE, guest.run(given)).await.expect("the guest does not end");
     Ran { end, stdout: stdout.text(), stderr: stderr.text() }
 }
 
@@ -95,7 +96,7 @@ async fn until(what: &str, mut answer: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    assert!(tokio::time::timeout(Duration::from_mins(1), asking).await.is_ok(), "timed out waiting for {what}");
+    assert!(tokio::time::timeout(PATIENCE, asking).await.is_ok(), "timed out waiting for {what}");
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether::cache::{CacheLimits, CacheSettings};
 use bellwether::runtime::TenantQuotas;
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
 
 use super::*;
@@ -13,7 +14,7 @@ use crate::fixtures::CLUSTER;
 
 /// What a guest that succeeds prints.
 async fn printed(guest: &Guest, subject: &str, given: GuestRun) -> String {
-    let ran = tokio::time::timeout(Duration::from_mins(2), run(guest, [subject], given)).await.expect("the guest does not end");
+    let ran = tokio::time::timeout(PATIENCE, run(guest, [subject], given)).await.expect("the guest does not end");
     assert_eq!((ran.status, ran.stderr.as_str()), (0, ""), "{subject}");
     ran.stdout
 }

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use bellwether_tests::process::Process;
+use bellwether_tests::wait::PATIENCE;
 
 use crate::compiled::compiled;
 
@@ -18,8 +19,8 @@ const TABLE: &str = "BELLWETHER_TEST_TABLE";
 /// The memory that a child process can allocate, in KiB.
 const MEMORY: u32 = 6 << 20;
 
-/// How long a child process may run.
-const PATIENCE: Duration = Duration::from_mins(10);
+/// How long a child process may run. It has many steps, and guests with a low priority.
+const ALL_STEPS: Duration = PATIENCE.saturating_mul(4);
 
 /// The last line of a table.
 const COMPLETE: &str = "complete";
@@ -43,9 +44,11 @@ pub(super) fn run(test: &str, unread: Option<Stream>) {
     command.args(["-c", &format!("ulimit -d {MEMORY}; exec \"$0\" \"$@\"")]).arg(std::env::current_exe().unwrap());
     command.args(["--exact", test, "--ignored", "--nocapture"]);
     command.env(COMPONENTS, components.parent().unwrap()).env(TABLE, table.path());
+    // The priorities are a part of what protects the neighbour.
+    command.env_remove("BELLWETHER_TEST_USUAL_PRIORITY");
     command.stdin(Stdio::null()).stdout(output(Stream::Stdout)).stderr(output(Stream::Stderr));
     let mut process = Process::spawn(&mut command).unwrap();
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + ALL_STEPS;
     let status = loop {
         match process.child().try_wait().unwrap() {
             None if Instant::now() < end => std::thread::sleep(Duration::from_millis(20)),

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use bellwether::error::Invalid;
 use bellwether::runtime::{Capture, ComponentSource, Output, Wasm};
 use bellwether::{CallLimits, Error, Guest, GuestError, GuestRun};
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
 
 use super::child;
-use super::platform::{PATIENCE, Platform};
+use super::platform::Platform;
 
 /// The time limit of each guest: the only setting that is not a default.
 pub(super) const DEADLINE: Duration = Duration::from_secs(2);
@@ -132,7 +133,19 @@ async fn all_kinds() {
         ends.into_iter().next().unwrap()
     };
     platform.endure(&format!("{count} loops at once"), loops).await;
+    if cfg!(target_os = "linux") {
+        assert_guests_have_a_low_priority();
+    }
     platform.end().await;
+}
+
+/// Most other tests turn the priorities off.
+fn assert_guests_have_a_low_priority() {
+    let threads = std::fs::read_dir("/proc/self/task").unwrap();
+    let stats = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    let niceness = stats.filter_map(|stat| stat.split_once("(bellwether-gues) ")?.1.split(' ').nth(16)?.parse::<i8>().ok());
+    let niceness: Vec<_> = niceness.collect();
+    assert!(niceness.iter().any(|nice| *nice >= 10), "{niceness:?}");
 }
 
 /// Runs a guest, and checks its end.

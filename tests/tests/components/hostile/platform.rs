@@ -6,6 +6,7 @@ use bellwether::lock::Guard;
 use bellwether::runtime::{Capture, ExitStatus, Output};
 use bellwether::{CallLimits, GuestError, GuestRun, Runtime, RuntimeBuilder, Tenant};
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use tokio::task::JoinHandle;
 
 use super::guests::DEADLINE;
@@ -15,9 +16,6 @@ use crate::fixtures::{granted, unlisted};
 
 const HOSTILE: &str = "hostile:";
 const NEIGHBOUR: &str = "neighbour:";
-
-/// How long anything may take on a machine that does much else. What is not contained never ends.
-pub(super) const PATIENCE: Duration = Duration::from_mins(2);
 
 /// How much more memory than at the start may be in use at the end, in MiB. The allocator keeps some for later.
 const KEPT: u64 = 128;

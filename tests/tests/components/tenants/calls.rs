@@ -6,12 +6,13 @@ use std::time::Duration;
 use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{CallLimits, CallMeter, Caller, Plugin, StageOptions, TenantQuotas};
 use bellwether::{GuestError, Runtime, Tenant};
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
 use tokio::sync::Barrier;
 use tracing::Instrument as _;
 use tracing_subscriber::fmt::format::FmtSpan;
 
-use super::harness::{DAY, KINDS, PATIENCE, Script, call_instance, call_plugin, is_held, runtime, until, wasm, with_quotas};
+use super::harness::{DAY, KINDS, Script, call_instance, call_plugin, is_held, runtime, until, wasm, with_quotas};
 use crate::compiled::compiled;
 use crate::fixtures::{granted, within};
 

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bellwether::runtime::Plugin;
 use bellwether::{CallLimits, GuestError, Runtime};
+use bellwether_tests::wait::PATIENCE;
 use bytes::Bytes;
 use futures_util::poll;
 
-use super::harness::{DAY, KINDS, PATIENCE, Script, build, call_plugin, next_build, request, runtime, until, wasm, with_quotas};
+use super::harness::{DAY, KINDS, Script, build, call_plugin, next_build, request, runtime, until, wasm, with_quotas};
 use crate::fixtures::{granted, unlisted};
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use bellwether::runtime::{
     Capture, ComponentDigest, GuestPolicy, HttpGuest, Output, Plugin, PluginInstance, Plugins, ResponseBody, TenantQuotas,
 };
 use bellwether::{Error, Guest, GuestError, GuestRun, Runtime, RuntimeBuilder, Tenant};
+use bellwether_tests::wait::PATIENCE;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
@@ -24,9 +25,6 @@ bellwether::plugin_world!(wit::Script, wit::ScriptPre);
 pub(crate) use wit::Script;
 
 pub(crate) const DAY: Duration = Duration::from_hours(24);
-
-/// Guests that compute have a low priority, so they can take long on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 
 pub(crate) const KINDS: [Kind; 4] = [Kind::Program, Kind::Plugin, Kind::Http, Kind::InlineHttp];
 

@@ -12,10 +12,11 @@ use bellwether::runtime::{Capture, Output};
 use bellwether::store::StoreBuilder;
 use bellwether::{Cache, CallLimits, GuestError, GuestPolicy, GuestRun, Runtime, Tenant};
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use tokio::time::timeout;
 
 use self::Need::{Calls, Granted, Requests, Resources, WriteBytes};
-use super::harness::{DAY, PATIENCE, build, is_held, until, with_quotas};
+use super::harness::{DAY, build, is_held, until, with_quotas};
 use crate::compiled::compiled;
 use crate::fixtures::{granted, within};
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use bellwether::error::{Denied, TenantClosed};
 use bellwether::{Error, GuestError, Runtime, Tenant};
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use futures_util::poll;
 
 use super::harness::{
-    DAY, End, KINDS, Kind, PATIENCE, Script, build, call_instance, call_plugin, is_held, runtime, until, until_held, wasm,
-    with_quotas,
+    DAY, End, KINDS, Kind, Script, build, call_instance, call_plugin, is_held, runtime, until, until_held, wasm, with_quotas,
 };
 use super::settings::assert_invalid;
 use crate::fixtures::{CLUSTER, granted, unlisted};

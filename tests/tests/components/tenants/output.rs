@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether::config::Config;
 use bellwether::runtime::{GuestPolicy, Output, Plugin, Tenant};
 use bellwether::{CallLimits, GuestError, GuestRun, Runtime};
+use bellwether_tests::wait::PATIENCE;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::compiled::{code_cache, compiled};
@@ -88,7 +89,7 @@ fn receiving() -> (GuestRun, UnboundedReceiver<String>) {
 }
 
 async fn next(lines: &mut UnboundedReceiver<String>) -> String {
-    tokio::time::timeout(Duration::from_mins(1), lines.recv()).await.unwrap().unwrap()
+    tokio::time::timeout(PATIENCE, lines.recv()).await.unwrap().unwrap()
 }
 
 #[tokio::test]
@@ -203,5 +204,5 @@ async fn print_unread() {
     };
     let end: Result<(), GuestError> = twenty_mib.await;
     assert!(matches!(end, Err(GuestError::Deadline { .. })), "{end:?}");
-    tokio::time::timeout(Duration::from_mins(1), runtime.wait_idle()).await.unwrap();
+    tokio::time::timeout(PATIENCE, runtime.wait_idle()).await.unwrap();
 }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use bellwether::{CallLimits, Runtime};
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::harness::{DAY, KINDS, Kind, PATIENCE, build, is_held, runtime, with_quotas};
+use super::harness::{DAY, KINDS, Kind, build, is_held, runtime, with_quotas};
 use crate::fixtures::{CLUSTER, granted, within};
 
 #[tokio::test]

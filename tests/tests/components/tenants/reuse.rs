@@ -6,12 +6,12 @@ use std::time::Duration;
 use bellwether::runtime::{GuestPolicy, StageOptions};
 use bellwether::{CallLimits, GuestError, GuestRun, Runtime};
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
 use http_body_util::BodyExt as _;
 
 use super::harness::{
-    AnyGuest, End, Kind, PATIENCE, Script, build, call_plugin, is_held, next_build, request, runtime, until, until_held, wasm,
-    with_quotas,
+    AnyGuest, End, Kind, Script, build, call_plugin, is_held, next_build, request, runtime, until, until_held, wasm, with_quotas,
 };
 use crate::compiled::compiled;
 use crate::fixtures::{granted, unlisted, within};

@@ -7,11 +7,10 @@ use bellwether::guest::Grant;
 use bellwether::runtime::{CallLimits, CallMeter, TenantQuotas};
 use bellwether::{GuestError, GuestPolicy, GuestRun, Runtime};
 use bellwether_tests::Server;
+use bellwether_tests::wait::PATIENCE;
 use tokio::time::timeout;
 
-use super::harness::{
-    DAY, KINDS, Kind, PATIENCE, Script, build, call_instance, is_held, request, runtime, until, until_held, wasm,
-};
+use super::harness::{DAY, KINDS, Kind, Script, build, call_instance, is_held, request, runtime, until, until_held, wasm};
 use crate::fixtures::granted;
 
 const DEADLINE: Duration = Duration::from_secs(2);

@@ -93,7 +93,7 @@ fn service_manager_is_told_of_readiness_reloads_and_the_end() {
     let folder = tempfile::tempdir().unwrap();
     let (path, config) = (folder.path().join("notify"), folder.path().join("bellwether.toml"));
     let manager = UnixDatagram::bind(&path).unwrap();
-    manager.set_read_timeout(Some(Duration::from_mins(3))).unwrap();
+    manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let next = || {
         let mut message = [0; 4096];
         let length = manager.recv(&mut message).unwrap();
@@ -127,7 +127,7 @@ fn service_manager_can_have_an_abstract_socket() {
 
     let name = format!("bellwether-test-{}", std::process::id());
     let manager = UnixDatagram::bind_addr(&std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
-    manager.set_read_timeout(Some(Duration::from_mins(1))).unwrap();
+    manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let (_serving, mut message) = (Serving::of(Serving::command(&[]).env("NOTIFY_SOCKET", format!("@{name}"))), [0; 8]);
     manager.recv(&mut message).unwrap();
     assert_eq!(&message, b"READY=1\n");
