@@ -14,7 +14,7 @@ use crate::locks;
 pub(crate) async fn run(args: &[&str]) {
     match args {
         ["loop"] => endless(),
-        ["trap"] => panic!("trapped on request"),
+        ["trap"] => trap(),
         ["allocate"] => allocate(),
         ["overflow"] => println!("{}", overflow(0)),
         ["open", count] => open(count.parse().unwrap()),
@@ -113,4 +113,10 @@ async fn hand_in(count: usize, bytes: u32) {
     let answers = join_all(sets).await;
     let refused: Vec<_> = answers.iter().filter_map(|answer| answer.as_ref().err()).collect();
     println!("{} refused: {:?}", refused.len(), refused.first());
+}
+
+/// A test looks for this frame in the backtrace.
+#[inline(never)]
+fn trap() {
+    panic!("trapped on request");
 }
