@@ -5,6 +5,8 @@ mod bare_stage;
 mod cache;
 mod cached;
 mod cost;
+mod counted;
+mod counts;
 #[cfg(feature = "components")]
 mod dictionary;
 mod document;

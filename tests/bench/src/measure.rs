@@ -1,11 +1,17 @@
 //! Measures a subject and its raw reference alternately in one run, so that both have the same conditions.
 
+use std::fs::File;
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use serde::Serialize;
 
 use crate::cost::{Cost, Meter};
 use crate::route::Route;
+
+/// The variable that names a file which gets each figure as a line of JSON. `cargo xtask bench` judges a run by that file.
+const RECORD: &str = "BELLWETHER_BENCH_RECORD";
 
 /// A figure: the value of a case and of its raw reference from the same run.
 #[derive(Debug, Serialize)]
@@ -20,7 +26,7 @@ pub(crate) struct Figure {
     pub(crate) reference: f64,
     /// `value / reference`.
     pub(crate) ratio: f64,
-    /// The number of measured calls.
+    /// The number of measured calls, rounds or batches.
     pub(crate) n: usize,
     /// A description of the reference.
     pub(crate) against: &'static str,
@@ -68,7 +74,7 @@ impl Figure {
         Self { against, ..self }
     }
 
-    /// Sets the goal.
+    /// Sets the goal. That of a time is a ratio, because machines differ.
     pub(crate) fn goal(self, goal: &'static str) -> Self {
         Self { goal, ..self }
     }
@@ -92,7 +98,6 @@ impl Figure {
             [relation, bound, "×"] => (relation, bound, self.ratio),
             [relation, bound, unit] if unit == self.unit => (relation, bound, self.value),
             [relation, bound, unit, "more"] if unit == self.unit => (relation, bound, self.value - self.reference),
-            [relation, bound, "ms"] if self.unit == "µs" => (relation, bound, self.value / 1000.0),
             _ => return None,
         };
         let order = measured.partial_cmp(&bound.replace(',', "").parse().ok()?)?;
@@ -105,14 +110,18 @@ impl Figure {
 
     /// Prints the figure as a line of JSON or of text.
     pub(crate) fn print(&self, json: bool) -> anyhow::Result<()> {
+        let mut line = serde_json::to_value(self)?;
+        line["missed"] = self.is_missed().into();
+        if let Some(record) = std::env::var_os(RECORD) {
+            let written = File::options().append(true).open(&record).and_then(|mut file| writeln!(file, "{line}"));
+            written.with_context(|| format!("cannot write to {}: create that file, or unset {RECORD}", record.display()))?;
+        }
         if json {
-            let mut line = serde_json::to_value(self)?;
-            line["missed"] = self.is_missed().into();
             println!("{line}");
         } else {
             let Self { case, value, unit, reference, ratio, n, against, goal, detail, costs } = self;
             let of = detail.as_ref().map(|detail| format!("; {detail}")).unwrap_or_default();
-            let mark = if self.is_missed() == Some(true) { ", MISSED" } else { "" };
+            let mark = if self.is_missed() == Some(true) { ", open" } else { "" };
             println!(
                 "{case:<34} {value:>10.3} {unit:<6} {ratio:>6.2} × {reference:>10.3} ({against}; n = {n}; goal {goal}{mark}{of})"
             );
@@ -212,9 +221,9 @@ mod tests {
 
     #[test]
     fn figure_is_compared_with_its_goal_in_the_unit_of_that() {
-        let is_missed = |goal| Figure::new("case", "µs", (3000.0, 2000.0), 1).goal(goal).is_missed();
-        assert_eq!(["≤ 1.4 ×", "≥ 2 ×", "≤ 2 ms", "≤ 999 µs more", "0"].map(is_missed), [Some(true); 5]);
-        assert_eq!(["≤ 1.5 ×", "≥ 1 ×", "≤ 3,000 µs", "≤ 1000 µs more", "exactly 3000"].map(is_missed), [Some(false); 5]);
+        let is_missed = |goal| Figure::new("case", "bytes", (3000.0, 2000.0), 1).goal(goal).is_missed();
+        assert_eq!(["≤ 1.4 ×", "≥ 2 ×", "≤ 2000 bytes", "≤ 999 bytes more", "0"].map(is_missed), [Some(true); 5]);
+        assert_eq!(["≤ 1.5 ×", "≥ 1 ×", "≤ 3,000 bytes", "≤ 1000 bytes more", "exactly 3000"].map(is_missed), [Some(false); 5]);
         assert_eq!(["", "none", "≤ 1 ×, and the computation"].map(is_missed), [None; 3]);
     }
 }

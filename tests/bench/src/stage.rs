@@ -99,7 +99,7 @@ fn inspect(wasm: &[u8], rounds: usize) -> anyhow::Result<Figure> {
     let look = || ComponentInfo::read(file.path()).map(drop).context("cannot read the component");
     let (ours, read) = in_turn(rounds, 5, look, read)?;
     let figure = Figure::new("inspect", "ms", (micros(ours) / 1e3, micros(read) / 1e3), rounds * 5);
-    Ok(figure.against("reading the file").goal("≤ 100 ms"))
+    Ok(figure.against("reading the file").goal("≤ 10 ×"))
 }
 
 /// A number as the format of components has it: seven bits in each byte, and another bit in all but the last.
@@ -154,7 +154,7 @@ fn load(options: &StageEngineOptions, wasm: &[u8], rounds: usize) -> anyhow::Res
         compiled.push(start.elapsed());
     }
     let values = (micros(median(&mut cached)) / 1e3, micros(median(&mut compiled)) / 1e3);
-    Ok(Figure::new("stage-load", "ms", values, rounds * 3).against("compiling it").goal("≤ 5 ms"))
+    Ok(Figure::new("stage-load", "ms", values, rounds * 3).against("compiling it").goal("≤ 0.02 ×"))
 }
 
 /// The longest call of a thread that makes one after the other while the stage is replaced, and as long without that.

@@ -117,7 +117,7 @@ async fn near_hit(url: &str, component: &Path, rounds: usize, report: &mut Repor
     let n = ours.len() * GETS as usize;
     let figure = Figure::new(CASE, "µs", (micros(median(&mut ours)), micros(median(&mut theirs))), n);
     runtime.wait_idle().await;
-    report.print(&figure.against("the same natively").goal("≤ 4 µs"))
+    report.print(&figure.against("the same natively").goal("≤ 2 ×"))
 }
 
 /// Runs the guest on a cache. Returns the mean time of a get for each time that it made [`GETS`] concurrent ones.

@@ -13,6 +13,7 @@ use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 
 use crate::cached::Cached;
+use crate::counted;
 use crate::document::document;
 use crate::measure::{Figure, in_turn_async, median};
 use crate::report::Report;
@@ -39,6 +40,7 @@ const CALLS: usize = 500;
 
 /// Measures the selected cases that need no component.
 pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
+    counted::native(&["cache-compute-hit", "cache-compute-miss", "cache-compute-miss-first", "cache-update"], report).await?;
     hits(url, rounds, report).await?;
     compute::run(url, rounds, report)?;
     encrypted::run(url, rounds, report)?;

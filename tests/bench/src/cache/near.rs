@@ -43,7 +43,7 @@ pub(super) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow
     }
     let raw = micros(median(&mut gets));
     let figure = Figure::new(HIT, "µs", (micros(median(&mut hits)), raw), rounds * CALLS as usize);
-    report.print(&figure.against("raw GET of the same bytes, p50").goal("≤ 1 µs"))?;
+    report.print(&figure.against("raw GET of the same bytes, p50").goal("≤ 0.01 ×"))?;
     if !peers.is_empty() {
         let figure = Figure::new(HIT_CACHED, "µs", (micros(median(&mut peers)), raw), peers.len());
         report.print(&figure.against("raw GET of the same bytes, p50").goal("report"))?;

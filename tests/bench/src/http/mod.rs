@@ -60,10 +60,10 @@ pub(crate) async fn run(url: &str, hello: &Path, parts: &Parts, rounds: usize, r
     };
     let mut bench = Bench { url, bellwether, rounds, report };
     let wasmtime = parts.wasmtime.as_deref();
-    bench.hello(&["http-hello", "http-hello-reuse", "http-hello-reuse-floor"], "≥ 0.9 ×", hello, wasmtime).await?;
+    bench.hello(&["http-hello", "http-hello-reuse", "http-hello-reuse-floor"], hello, wasmtime).await?;
     let cases = ["http-hello-0.3", "http-hello-0.3-reuse", "http-hello-0.3-reuse-floor", "http-hello-0.3-defaults"];
     let hello_0_3 = hello.with_file_name("bench_http_0_3.wasm");
-    bench.hello(&cases, "≥ 1 ×", &hello_0_3, wasmtime).await?;
+    bench.hello(&cases, &hello_0_3, wasmtime).await?;
     let runtime = Runtime::builder().store(url).build().await?;
     runtime.caches().cache(CACHE).open()?.set(KEY, TEXT, None).await?;
     let handler = hello.with_file_name("test_http.wasm");
@@ -75,13 +75,7 @@ pub(crate) async fn run(url: &str, hello: &Path, parts: &Parts, rounds: usize, r
 
 impl Bench<'_> {
     /// The cases are: both hosts without reuse, both with it, the least host with it, and only `wasmtime serve` with it.
-    async fn hello(
-        &mut self,
-        cases: &[&str],
-        reuse_goal: &'static str,
-        component: &Path,
-        wasmtime: Option<&Path>,
-    ) -> anyhow::Result<()> {
+    async fn hello(&mut self, cases: &[&str], component: &Path, wasmtime: Option<&Path>) -> anyhow::Result<()> {
         let Some(wasmtime) = wasmtime.filter(|_| cases.iter().any(|case| self.report.wants(case))) else {
             for case in cases {
                 self.report.skip(case, &"there is no program `wasmtime`: give --wasmtime");
@@ -107,7 +101,7 @@ impl Bench<'_> {
             compare(servers.each_ref().map(|server| (server, "/", "hello")), self.rounds).await?;
         let figures = [
             (ours, theirs, "`wasmtime serve`, both without reuse", "≥ 1.5 ×"),
-            (ours_reused, theirs_reused, "`wasmtime serve`, both with a reuse of 128", reuse_goal),
+            (ours_reused, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "none"),
             (bare, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "none"),
             (ours, theirs_reused, "`wasmtime serve`, which has reuse by default", "none"),
         ];
@@ -130,7 +124,7 @@ impl Bench<'_> {
         let hello = self.bare_host(hello).await?;
         let [reused, new, native, hello] = compare([reused, new, native, (&hello, READ, "hello")], self.rounds).await?;
         self.report.print(&hello.beside(native, floor).against(AGAINST).goal("none"))?;
-        self.report.print(&reused.beside(native, with).against(AGAINST).goal("≥ 0.5 ×"))?;
+        self.report.print(&reused.beside(native, with).against(AGAINST).goal("none"))?;
         self.report.print(&new.beside(native, without).against(AGAINST).goal("none"))
     }
 

@@ -25,10 +25,11 @@ const CLUSTER: &str = "lock-tasks-64-cluster";
 const SERVER_TIME: &str = "lock-server-time";
 const SERVER_TIME_FLOOR: &str = "lock-server-time-floor";
 const SERVER_TIME_CLUSTER: &str = "lock-server-time-cluster";
+const WITH_NEW_NAMES: [&str; 4] = [NEW_NAMES, FLOOR, SERVER_TIME, SERVER_TIME_FLOOR];
 
 /// Measures the selected cases.
 pub(super) async fn run(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    if [SAME_NAMES, NEW_NAMES, FLOOR, SERVER_TIME, SERVER_TIME_FLOOR].into_iter().any(|case| report.wants(case)) {
+    if report.wants(SAME_NAMES) || WITH_NEW_NAMES.into_iter().any(|case| report.wants(case)) {
         let url = server.url();
         pinned::run(&url, async || on_a_server(&url, rounds, report).await)?;
     }
@@ -43,9 +44,13 @@ async fn on_a_server(url: &str, rounds: usize, report: &mut Report) -> anyhow::R
     let names: Arc<[String]> = (0..TASKS).map(|task| format!("bench-task-{task}")).collect();
     let handles: Arc<[_]> = names.iter().map(|name| locks.lock(name)).collect();
     let [mut ours, mut theirs, mut ours_new, mut theirs_new, mut floor] = [(); 5].map(|()| Rounds::on(vec![url.to_owned()]));
+    let needs_new_names = WITH_NEW_NAMES.into_iter().any(|case| report.wants(case));
     for _ in 0..rounds {
         ours.add(&handles, |handles, task| async move { cycle(&handles[task]).await }).await?;
         theirs.add(&(raw.clone(), names.clone()), |(mut raw, names), task| async move { raw.cycle(&names[task]).await }).await?;
+        if !needs_new_names {
+            continue;
+        }
         ours_new.add(&Arc::new(locks.clone()), |locks, _| async move { cycle(&locks.lock(&new_name(""))).await }).await?;
         theirs_new.add(&raw, |mut raw, _| async move { raw.cycle(&new_name("")).await }).await?;
         floor.add(&raw, |mut raw, _| async move { raw.fenced_cycle(&new_name("")).await }).await?;

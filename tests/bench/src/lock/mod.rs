@@ -8,6 +8,7 @@ use bellwether::lock::{LockHandle, LockOptions, Locks};
 use bellwether::store::StoreBuilder;
 use bellwether_tests::Server;
 
+use crate::counted;
 use crate::report::Report;
 
 mod commands;
@@ -46,6 +47,7 @@ const TURN: usize = 10;
 /// Measures the selected `lock-*` cases without competition for a lock. Call it on a single-threaded runtime,
 /// like those of the processes in hand-off cases. Otherwise, most of the measured time is that of threads waking each other.
 pub(crate) async fn run_alone(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
+    counted::native(&["lock-acquire-release"], report).await?;
     uncontended::run(server, rounds, report)?;
     concurrent::run(server, rounds, report).await?;
     quorum::run(report).await

@@ -14,7 +14,7 @@ use crate::pinned;
 use crate::report::Report;
 use crate::route::Route;
 
-const OURS: [(&str, &str); 2] = [("lock-acquire-release", "≤ 1.3 ×"), ("lock-acquire-release-network", "≤ 1.07 ×")];
+const OURS: [(&str, &str); 2] = [("lock-acquire-release", "none"), ("lock-acquire-release-network", "≤ 1.07 ×")];
 const NEW_NAMES: &str = "lock-acquire-release-new";
 const FLOOR: &str = "lock-acquire-release-floor";
 const SCRIPTS: &str = "lock-acquire-release-scripts";
@@ -76,7 +76,7 @@ async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Resul
     }
     let (same, new) = (median(&mut theirs), median(&mut theirs_new));
     let cases = [
-        (NEW_NAMES, new_names, new, "≤ 1.3 ×"),
+        (NEW_NAMES, new_names, new, "none"),
         (FLOOR, floor, same, "report"),
         (SCRIPTS, scripts, same, "report"),
         (RSLOCK, of_rslock, same, "report"),

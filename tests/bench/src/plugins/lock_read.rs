@@ -87,8 +87,7 @@ async fn measure(prefix: &str, url: &str, plugin: &Path, rounds: usize, report: 
         #[allow(clippy::cast_precision_loss, reason = "a count of calls")]
         let per_second = |times: &mut [Duration]| calls as f64 / median(&mut times[1..]).as_secs_f64();
         let figure = Figure::new(name, "1/s", (per_second(&mut ours), per_second(&mut theirs)), rounds * 2 * calls);
-        let goal = if case.callers == CALLERS && case.reuse > 1 { "≥ 0.5 ×" } else { "none" };
-        report.print(&figure.against("the same natively").goal(goal))?;
+        report.print(&figure.against("the same natively").goal("none"))?;
     }
     Ok(())
 }

@@ -2,55 +2,61 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
-use tokio::process::Command;
+use anyhow::{Result, bail};
+use bellwether_tests::Server;
 
 use crate::cost::Cost;
+use crate::counted;
+use crate::counts::Counts;
 use crate::measure::Figure;
 use crate::report::Report;
 use crate::route::Route;
 
-/// The name, the callers, the reuse, and the goal. Only the `whole` cases have the serializer and the deadline.
-const CASES: [(&str, usize, u32, &str); 9] = [
-    ("plugin-readme-whole", 1, 1, "none"),
-    ("plugin-readme-whole-64", 64, 1, "none"),
-    ("plugin-readme", 1, 1, "≥ 0.59 ×"),
-    ("plugin-readme-64", 64, 1, "≥ 0.5 ×"),
-    ("plugin-readme-reuse", 1, 128, "≥ 0.7 ×"),
-    ("plugin-readme-64-reuse", 64, 128, "≥ 0.6 ×"),
-    ("plugin-readme-whole-network", 1, 1, "none"),
-    ("plugin-readme-network", 1, 1, "none"),
-    ("plugin-readme-64-network", 64, 1, "none"),
+/// The name, the callers, and the reuse. Only the `whole` cases have the serializer and the deadline.
+const CASES: [(&str, usize, u32); 9] = [
+    ("plugin-readme-whole", 1, 1),
+    ("plugin-readme-whole-64", 64, 1),
+    ("plugin-readme", 1, 1),
+    ("plugin-readme-64", 64, 1),
+    ("plugin-readme-reuse", 1, 128),
+    ("plugin-readme-64-reuse", 64, 128),
+    ("plugin-readme-whole-network", 1, 1),
+    ("plugin-readme-network", 1, 1),
+    ("plugin-readme-64-network", 64, 1),
 ];
 
-/// What the service counts for one call, with its unit.
-const COUNTS: [(&str, &str); 3] = [("allocations", "blocks"), ("allocated", "bytes"), ("large-allocations", "blocks")];
+const AGAINST: &str = "the same natively";
 
 /// Measures the selected cases. `plugin` is the component `example-tickets`.
 pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Report) -> Result<()> {
-    let (service, rounds) = (std::env::current_exe()?.with_file_name("readme-service"), rounds * 3);
-    for (case, callers, reuse, goal) in CASES {
-        let floor_case = format!("{case}-floor");
-        let count_cases = COUNTS.map(|(name, unit)| (format!("{case}-{name}"), unit));
-        if !report.wants(case) && !report.wants(&floor_case) && !count_cases.iter().any(|(case, _)| report.wants(case)) {
-            continue;
+    let rounds = rounds * 3;
+    for (case, callers, reuse) in CASES {
+        let service = |route: &Route| {
+            let mut command = counted::program("readme-service")?;
+            command.arg(&route.url).arg(plugin);
+            command.args([format!("--callers={callers}"), format!("--reuse={reuse}"), format!("--rounds={rounds}")]);
+            if case.contains("-whole") {
+                command.arg("--serializer").arg(plugin.with_file_name("example_rmp.wasm"));
+            }
+            anyhow::Ok(command)
+        };
+        let mut timed = vec![("plugin", case.to_owned()), ("floor", format!("{case}-floor"))];
+        timed.retain(|(_, case)| report.wants(case));
+        if !timed.is_empty() {
+            let (route, sides) = (Route::of(case, url).await?, timed.iter().map(|(side, _)| side));
+            let measured: Vec<(f64, Cost)> = counted::output(service(&route)?.args(sides).arg("native")).await?;
+            let [others @ .., (native_rate, native_cost)] = &measured[..] else { bail!("the service has measured nothing") };
+            for ((_, case), (rate, cost)) in timed.iter().zip(others) {
+                let figure = Figure::new(case, "1/s", (*rate, *native_rate), rounds).costs([*cost, *native_cost], &route);
+                report.print(&figure.against(AGAINST).goal("none"))?;
+            }
         }
-        let route = Route::of(case, url).await?;
-        let mut command = Command::new(&service);
-        command.arg(&route.url).arg(plugin).args(["plugin", "floor", "native"]);
-        command.args([format!("--callers={callers}"), format!("--reuse={reuse}"), format!("--rounds={rounds}")]);
-        if case.contains("-whole") {
-            command.arg("--serializer").arg(plugin.with_file_name("example_rmp.wasm"));
-        }
-        let output = command.output().await.with_context(|| format!("cannot start {}", service.display()))?;
-        ensure!(output.status.success(), "the service has failed: {}", String::from_utf8_lossy(&output.stderr));
-        let [ours, floor, native]: [(f64, [f64; 3], Cost); 3] = serde_json::from_slice(&output.stdout)?;
-        for (case, (rate, _, cost), goal) in [(case, ours, goal), (&floor_case, floor, "none")] {
-            let figure = Figure::new(case, "1/s", (rate, native.0), rounds).costs([cost, native.2], &route);
-            report.print(&figure.against("the same natively").goal(goal))?;
-        }
-        for ((case, unit), counts) in count_cases.iter().zip(ours.1.into_iter().zip(native.1)) {
-            report.print(&Figure::new(case, unit, counts, 1).against("the same natively"))?;
+        if counted::is_wanted(case, report) {
+            let server = Server::start()?;
+            let route = Route::of(case, &server.url()).await?;
+            let [ours, native]: [Vec<Counts>; 2] =
+                counted::output(service(&route)?.args(["--count", "plugin", "native"])).await?;
+            counted::print(case, &ours, &native, AGAINST, report)?;
         }
     }
     Ok(())

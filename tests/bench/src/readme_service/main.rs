@@ -1,12 +1,16 @@
 //! The README's service, for the cases `plugin-readme*`. It is a program of its own, so that it has `#[tokio::main]` and the system's
 //! allocator, as a user's service does.
 //!
-//! It prints a list in JSON. For each side, that has the calls per second, and the [allocations] and the [cost] of one call.
+//! It prints a list in JSON. For each side, that has the calls per second, and the [cost] of one call. With `--count`, it
+//! has the [counts] of each batch instead.
 
-mod allocations;
 mod bare_host;
 #[path = "../cost.rs"]
 mod cost;
+#[path = "../counter/mod.rs"]
+mod counter;
+#[path = "../counts.rs"]
+mod counts;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,7 +24,9 @@ use clap::{Parser, ValueEnum};
 use futures_util::future::try_join_all;
 
 use self::bare_host::BareHost;
-use self::cost::Meter;
+use self::cost::{Cost, Meter};
+use self::counter::{BATCH_CALLS, BATCHES, Counter};
+use self::counts::Counts;
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -53,6 +59,9 @@ struct Args {
     /// The component `example-rmp`. With it, the tenant is exactly that of the README.
     #[arg(long)]
     serializer: Option<PathBuf>,
+    /// Counts instead of measuring times. The server has to be empty.
+    #[arg(long)]
+    count: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -60,6 +69,13 @@ enum Side {
     Plugin,
     Floor,
     Native,
+}
+
+/// How long each caller goes on.
+#[derive(Clone, Copy)]
+enum Length {
+    Round,
+    Batch,
 }
 
 struct Service {
@@ -93,39 +109,62 @@ async fn main() -> Result<()> {
     let floor = BareHost::new(&args.plugin, &native, args.reuse).map_err(|why| anyhow!("{why:#}"))?;
     let service = Arc::new(Service { plugin: tenant.load_plugin(&args.plugin).await?, floor, native });
 
+    let figures = if args.count {
+        serde_json::to_string(&count(&service, &args).await?)
+    } else {
+        serde_json::to_string(&time(&service, &args).await?)
+    };
+    println!("{}", figures?);
+    Ok(())
+}
+
+async fn count(service: &Arc<Service>, args: &Args) -> Result<Vec<Vec<Counts>>> {
+    let mut sides = Vec::new();
+    for side in &args.sides {
+        let mut counter = Counter::start(&args.store, service.sell(*side, "Hamlet")).await?;
+        // A batch of many callers is long, so a few are enough.
+        for _ in 0..(BATCHES / args.callers.max(1)).max(METERED_ROUNDS) {
+            counter.add(service.run(*side, args.callers, Length::Batch)).await?;
+        }
+        sides.push(counter.finish());
+    }
+    Ok(sides)
+}
+
+async fn time(service: &Arc<Service>, args: &Args) -> Result<Vec<(f64, Cost)>> {
     let mut rates = vec![Vec::new(); args.sides.len()];
     for _ in 0..=args.rounds {
         for (side, rates) in args.sides.iter().zip(&mut rates) {
             let began = Instant::now();
-            rates.push(f64::from(service.round(*side, args.callers).await?) / began.elapsed().as_secs_f64());
+            rates.push(f64::from(service.run(*side, args.callers, Length::Round).await?) / began.elapsed().as_secs_f64());
         }
     }
     // The first round warms all sides up.
     let median = |rates: &mut Vec<f64>| *rates[1..].select_nth_unstable_by(args.rounds / 2, f64::total_cmp).1;
     let mut figures = Vec::new();
     for (side, rates) in args.sides.iter().zip(&mut rates) {
-        let (calls, counts) = allocations::count(service.round(*side, args.callers)).await;
-        let calls = u64::from(calls?);
-        // These are further rounds, because counting allocations takes processor time.
         let (mut meter, mut metered_calls) = (Meter::connect(&args.store)?, 0);
         for _ in 0..METERED_ROUNDS {
-            metered_calls += usize::try_from(meter.count(service.round(*side, args.callers)).await?)?;
+            metered_calls += usize::try_from(meter.count(service.run(*side, args.callers, Length::Round)).await?)?;
         }
-        figures.push((median(rates), counts.map(|count| count / calls), meter.per_call(metered_calls)));
+        figures.push((median(rates), meter.per_call(metered_calls)));
     }
-    println!("{}", serde_json::to_string(&figures)?);
-    Ok(())
+    Ok(figures)
 }
 
 impl Service {
     /// Returns the number of calls. Each caller has its own show, whose price has to rise with each sale.
-    async fn round(self: &Arc<Self>, side: Side, callers: usize) -> Result<u32> {
+    async fn run(self: &Arc<Self>, side: Side, callers: usize, length: Length) -> Result<u32> {
         let began = Instant::now();
+        let goes_on = move |calls| match length {
+            Length::Round => began.elapsed() < ROUND,
+            Length::Batch => calls < BATCH_CALLS,
+        };
         let caller = |number| {
             let (service, show) = (Arc::clone(self), format!("show-{number}"));
             tokio::spawn(async move {
                 let (first, mut calls) = (service.sell(side, &show).await?, 1);
-                while began.elapsed() < ROUND {
+                while goes_on(calls) {
                     ensure!(service.sell(side, &show).await? == first + calls, "a sale of {show} was lost");
                     calls += 1;
                 }
