@@ -1,10 +1,11 @@
 //! Runs the benches of another commit and of the work tree in turns.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use xshell::Cmd;
 
 use super::commit::Commit;
-use super::comparison::{Figure, Verdict, compare};
+use super::comparison::{Verdict, compare};
+use super::figure::{self, Figure};
 use super::{Options, What, build, by_build};
 use crate::steps::Steps;
 
@@ -48,6 +49,5 @@ fn measure(bench: &Cmd<'_>) -> Result<Vec<Figure>> {
     }
     eprint!("{remarks}");
     ensure!(output.status.success(), "the bench ended with {}", output.status);
-    let figure = |line| serde_json::from_str(line).with_context(|| format!("the bench has printed {line:?} instead of a figure"));
-    str::from_utf8(&output.stdout)?.lines().map(figure).collect()
+    figure::parse(str::from_utf8(&output.stdout)?)
 }

@@ -19,7 +19,7 @@ const PROGRAM_PROFILE: &str = "release";
 /// allocator as what they are compared with.
 pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], commit: Option<&Commit>) -> Result<Cmd<'a>> {
     let (shell, http, load) = (steps.shell(), what.contains(&What::Http), what.contains(&What::Load));
-    if what.contains(&What::Lock) {
+    if what.contains(&What::Lock) && !options.is_default() {
         system_packages::ensure_for_stores(steps)?;
     } else {
         system_packages::ensure_redis(steps)?;
@@ -44,8 +44,8 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], comm
     let mut command = shell.cmd(programs.join("bellwether-bench"));
     if components {
         let stage = match commit {
-            Some(commit) => commit.build_components(steps)?.join("bench_stage.wasm"),
-            None => components::build(steps, &components::BENCH)?.of("bench-stage"),
+            Some(commit) => commit.build_components(steps, options.components())?.join("bench_stage.wasm"),
+            None => components::build(steps, options.components())?.of("bench-stage"),
         };
         command = command.arg("--stage").arg(&stage).arg("--guest").arg(stage.with_file_name("bench_guest.wasm"));
         if what.contains(&What::Stage) && options.wants("stage-extism") {
@@ -69,7 +69,7 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], comm
     let names = what.iter().filter_map(What::to_possible_value);
     Ok(command
         .args(names.map(|name| name.get_name().to_owned()))
-        .args(options.cases.iter().flat_map(|case| ["--case", case.as_str()]))
+        .args(options.selected_cases().iter().flat_map(|case| ["--case", case.as_str()]))
         .args(options.rounds.map(|rounds| format!("--rounds={rounds}"))))
 }
 

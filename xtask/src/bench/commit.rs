@@ -9,7 +9,6 @@ use anyhow::{Context, Result, ensure};
 use toml::{Table, Value};
 use xshell::{Cmd, Shell, cmd};
 
-use crate::components;
 use crate::linked_workspace::{extract, section, write};
 use crate::steps::Steps;
 use crate::toolchain::WASM;
@@ -84,9 +83,9 @@ impl Commit {
         cmd!(shell, "cargo build --manifest-path {manifest} --target-dir {target}").env("CARGO_BUILD_BUILD_DIR", &self.shared)
     }
 
-    /// Builds those components of the bench that the commit has, and returns their directory.
-    pub(super) fn build_components(&self, steps: &Steps) -> Result<PathBuf> {
-        let packages = self.packages(steps.shell())?.into_iter().filter(|package| components::BENCH.contains(&&*package.name));
+    /// Builds those of these components that the commit has, and returns their directory.
+    pub(super) fn build_components(&self, steps: &Steps, wanted: &[&str]) -> Result<PathBuf> {
+        let packages = self.packages(steps.shell())?.into_iter().filter(|package| wanted.contains(&&*package.name));
         let cargo = self
             .cargo_build(steps.shell())
             // The intermediate file of a component has no hash in its name, and would replace that of the work tree.

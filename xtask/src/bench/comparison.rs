@@ -3,22 +3,15 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+
+use super::figure::Figure;
 
 /// Two builds of nearly the same code can differ by this factor in every run, because their functions have other addresses.
 const LEAST_CHANGE: f64 = 1.05;
 
 /// The percentage of all pairs of runs that one side has to lose. With five runs each, chance does that once in 126 comparisons.
 const LOST_PAIRS: usize = 95;
-
-/// A line of the bench. JSON has `null` for a number that is not finite.
-#[derive(Debug, Deserialize)]
-pub(super) struct Figure {
-    case: String,
-    unit: String,
-    value: Option<f64>,
-    ratio: Option<f64>,
-}
 
 /// In the order of the list, which ends with what matters most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -139,6 +132,7 @@ mod tests {
             unit: unit.into(),
             value: Some(time * ours),
             ratio: Some(ours / reference),
+            ..Figure::default()
         })
     }
 

@@ -1,23 +1,36 @@
 //! The figures of the design, measured.
 
 mod against;
+mod bounds;
 mod build;
 mod commit;
 mod comparison;
+mod figure;
+mod readme;
+mod selection;
+mod verdict;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use clap::{Args, ValueEnum};
 
-use crate::steps::Steps;
+use self::selection::by_build;
+use self::verdict::Verdict;
+use crate::steps::{self, Steps};
 
-/// Measures figures and prints each beside its raw reference of the same run, and its goal.
+/// The variable that names a file, to which all processes of the bench add their figures.
+const RECORD: &str = "BELLWETHER_BENCH_RECORD";
+
+/// Measures the README's figures, and fails if round trips, allocations or stored bytes have risen beyond their bounds.
 ///
-/// Builds everything optimised first. Machines are noisy: compare the ratios, which meet the same machine, and not the absolute
-/// values of two runs.
+/// Builds optimised first, and prints each figure beside its raw reference of the same run. Machines are noisy: compare the ratios,
+/// and not the absolute values of two runs. Times fail a run only with --against. Open goals never do.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// What to measure; everything if nothing is named.
+    /// The groups to measure, instead of the README's cases.
     what: Vec<What>,
+    /// Measures all groups. The first time this builds wasmtime four times.
+    #[arg(long, conflicts_with_all = ["what", "cases"])]
+    all: bool,
     /// Prints the figures of this case only, or of all that begin so if it ends in `*`. Can be repeated.
     #[arg(long = "case", value_name = "NAME")]
     cases: Vec<String>,
@@ -57,63 +70,44 @@ enum What {
     Lock,
 }
 
-/// The only cases of the group `cache` that need wasmtime.
-const CACHE_CASES_WITH_COMPONENTS: [&str; 2] = ["cache-throughput-64-zlib", "cache-distant-increment-stage"];
-
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
-    if let Some(commit) = &options.against {
-        return against::run(steps, options, commit);
+    let result = match &options.against {
+        Some(commit) => against::run(steps, options, commit),
+        None => measure_and_judge(steps, options),
+    };
+    if options.is_default() {
+        steps.say(&options.left_out()?);
     }
-    by_build(options.groups()?).try_for_each(|what| {
+    result
+}
+
+fn measure_and_judge(steps: &Steps, options: &Options) -> Result<()> {
+    let folder = steps.shell().create_temp_dir()?;
+    let record = folder.path().join("figures.jsonl");
+    steps.shell().write_file(&record, "")?;
+    let measured = steps::all(by_build(options.groups()?).map(|what| {
         let command = build::bench(steps, options, &what, None)?.args(options.json.then_some("--json"));
-        steps.step("measuring", || Ok(command.run()?))
-    })
-}
-
-/// Separates the groups of the library from that of the program, which has another profile and allocator.
-fn by_build(groups: Vec<What>) -> impl Iterator<Item = Vec<What>> {
-    let (program, library): (Vec<_>, Vec<_>) = groups.into_iter().partition(|what| *what == What::Http);
-    [library, program].into_iter().filter(|what| !what.is_empty())
-}
-
-impl Options {
-    fn wants(&self, case: &str) -> bool {
-        let is_named = |name: &String| name.strip_suffix('*').map_or(name == case, |begin| case.starts_with(begin));
-        self.cases.is_empty() || self.cases.iter().any(is_named)
+        steps.step("measuring", || Ok(command.env(RECORD, &record).run()?))
+    }));
+    let figures = figure::parse(&steps.shell().read_file(&record)?)?;
+    // A list of all missing cases would bury the error of a build.
+    if figures.is_empty() && measured.is_err() {
+        return measured;
     }
-
-    /// Without components, the bench is built without wasmtime, in a fraction of the time.
-    fn needs_components(&self, what: What) -> bool {
-        match what {
-            What::Lock | What::Herd => false,
-            What::Cache => CACHE_CASES_WITH_COMPONENTS.iter().any(|case| self.wants(case)),
-            _ => true,
+    let (bounds, quoted) = options.expected()?;
+    let verdict = Verdict::of(&figures, &bounds, &quoted);
+    for (title, lines) in [("counts within their bounds", &verdict.kept), ("open goals, which fail nothing", &verdict.open_goals)]
+    {
+        if !lines.is_empty() {
+            steps.say(title);
+        }
+        for line in lines {
+            Steps::note(line);
         }
     }
-
-    /// What to measure: what is named, or else what the cases are of, or else everything.
-    fn groups(&self) -> Result<Vec<What>> {
-        if !self.what.is_empty() {
-            return Ok(self.what.clone());
-        }
-        if self.cases.is_empty() {
-            return Ok(What::value_variants().to_vec());
-        }
-        let group = |case: &String| {
-            let name = match case.split('-').next().unwrap_or_default().trim_end_matches('*') {
-                "inspect" => "stage",
-                "near" if case == "near-hit-guest" => "guest",
-                "neighbour" | "guests" => "tenants",
-                "plugin" | "blocking" => "guest",
-                "near" | "entry" | "outage" => "cache",
-                "herd" if case == "herd-claim" || case == "herd-soft-p99" => "cache",
-                name => name,
-            };
-            What::from_str(name, false).map_err(|_| anyhow!("no figure is called {case}"))
-        };
-        let mut groups = self.cases.iter().map(group).collect::<Result<Vec<_>>>()?;
-        groups.dedup();
-        Ok(groups)
-    }
+    steps::all([measured, verdict.result()])?;
+    let counts = if bounds.is_empty() { "none of these cases has a bound" } else { "no count is beyond its bound" };
+    steps.say(&format!("passed: {counts}. To judge times, give --against."));
+    Ok(())
 }
