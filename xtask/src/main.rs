@@ -52,6 +52,7 @@ Examples:
   cargo xtask demo                                  a stampede, a lock and a stage component, in numbers
   cargo xtask demo --store redis://127.0.0.1:6379   the same on a server
   cargo xtask redis --cluster                       a local Redis Cluster to try things with, until Ctrl-C
+  cargo xtask bench                                 the README's figures; fails if round trips, allocations or bytes rise
   cargo xtask bench cache --json                    speed of caches against plain commands, as JSON lines
   cargo xtask bench lock --against main             the cases of locks that became slower since this commit
   cargo xtask bench herd --rounds 5                 how often four processes compute an expired value, and how long they wait
