@@ -100,7 +100,14 @@ impl Sides {
     async fn ours(&self, key: &str) -> Result<()> {
         match self.args.case {
             Case::CacheComputeHit | Case::CacheComputeMiss | Case::CacheComputeMissFirst => {
-                let value = self.cache.get_or_insert_with(key, || async { self.text.clone() }).await?;
+                let compute = || async {
+                    // An entry has a shorter header if its computation took under a millisecond, which would depend on the machine.
+                    if key == KEY {
+                        std::thread::sleep(std::time::Duration::from_millis(2));
+                    }
+                    self.text.clone()
+                };
+                let value = self.cache.get_or_insert_with(key, compute).await?;
                 ensure!(value == self.text, "the value has changed");
             }
             Case::CacheUpdate => {
