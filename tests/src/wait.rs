@@ -8,6 +8,9 @@ use anyhow::{Result, bail};
 /// The one limit that ends a test that hangs. A lease or an expiry that could also end the wait has to be longer.
 pub const PATIENCE: Duration = Duration::from_mins(3);
 
+/// For what one of the product's own time-outs would also bring about. Those that a test cannot set last 30 s or longer.
+pub const BEFORE_TIMEOUTS: Duration = Duration::from_secs(20);
+
 thread_local! {
     static LIMIT: Cell<Duration> = const { Cell::new(PATIENCE) };
 }

@@ -25,17 +25,17 @@ pub(crate) fn show<T>(title: &str, log: &Path, work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// The state of the last test program in a log.
+/// The state of the last test program in a log, and the failures of all.
 fn summary(log: &str) -> String {
     let running = log.rsplit("\ntest result: ").next().unwrap_or(log);
     let total = running.lines().find_map(|line| line.strip_prefix("running ")?.split(' ').next()?.parse::<usize>().ok());
     let Some(total) = total else { return "still running".to_owned() };
     let outcomes = running.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... "));
     // With one thread, the harness prints the name of a test at its start.
-    let ended: Vec<_> = outcomes.filter(|(_, outcome)| !outcome.is_empty()).collect();
-    let failed: Vec<_> = ended.iter().filter(|(_, outcome)| *outcome == "FAILED").map(|(name, _)| *name).collect();
+    let ended = outcomes.filter(|(_, outcome)| !outcome.is_empty()).count();
+    let failed: Vec<_> = log.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED")).collect();
     let failed = failed.first().map(|first| format!("; {} failed, first {first}", failed.len())).unwrap_or_default();
-    format!("{} of {total} tests{failed}", ended.len())
+    format!("{ended} of {total} tests{failed}")
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::{components, servers, system_packages, test_programs, toolchain};
 const SUITES: [(&str, &str); 3] =
     [("all", "tests with servers"), ("cli", "tests of the command line"), ("components", "tests of components")];
 
-/// The packages that test or measure the product, by their names and folders. Only `--long` builds them.
+/// The packages that test or measure the product, by their names and folders. The ordinary run does not build them.
 const TOOLS: [(&str, &str); 5] = [
     ("bellwether-bench", "tests/bench"),
     ("bellwether-chaos", "tests/chaos"),

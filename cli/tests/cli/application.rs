@@ -12,10 +12,10 @@ use crate::support::{Ended, on, redis};
 fn documents() -> tempfile::TempDir {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
     let host = output(Command::new("rustc").args(["--print", "host-tuple"]));
-    // Packages of other platforms have not been downloaded.
+    // Packages of other platforms would have to be downloaded.
     let cargo = output(
         Command::new(env!("CARGO"))
-            .args(["metadata", "--format-version", "1", "--offline", "--filter-platform", host.trim(), "--manifest-path"])
+            .args(["metadata", "--format-version", "1", "--locked", "--filter-platform", host.trim(), "--manifest-path"])
             .arg(manifest),
     );
     let directory = tempfile::tempdir().unwrap();

@@ -8,17 +8,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bellwether_tests::Server;
-use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE};
 
 /// The path of the program.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_bellwether");
 
 /// The program, without inherited variables that could change its behaviour.
 pub(crate) fn bellwether(args: &[&str]) -> Command {
-    // Tests in the background of a script start with some signals ignored, and the program keeps them ignored.
+    // Tests in the background of a script or under perf start with some signals ignored, and the program keeps them ignored.
     let mut command = if cfg!(target_os = "linux") {
         let mut command = Command::new("env");
-        command.args(["--default-signal=HUP,INT,QUIT,TSTP,TTIN,TTOU", PROGRAM]);
+        command.args(["--default-signal=HUP,INT,QUIT,TSTP,TTIN,TTOU,USR2", PROGRAM]);
         command
     } else {
         Command::new(PROGRAM)
@@ -139,9 +139,9 @@ pub(crate) fn until(what: &str, so: impl FnMut() -> bool) {
     within(PATIENCE, what, so);
 }
 
-/// The same for a condition that a default time-out of the program would also bring about. The shortest of those is 30 s.
+/// The same for a condition that a default time-out of the program would also bring about.
 pub(crate) fn before_default_timeouts(what: &str, so: impl FnMut() -> bool) {
-    within(Duration::from_secs(20), what, so);
+    within(BEFORE_TIMEOUTS, what, so);
 }
 
 fn within(limit: Duration, what: &str, mut so: impl FnMut() -> bool) {

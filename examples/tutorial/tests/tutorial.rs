@@ -116,6 +116,7 @@ impl Terminal {
             .env_clear()
             .env("PATH", format!("{}:{}", folder.join("bin").display(), env::var("PATH")?))
             .env("HOME", folder)
+            .envs(env::vars_os().filter(|(name, _)| name == "XDG_CACHE_HOME" || name == "BELLWETHER_TEST_USUAL_PRIORITY"))
             // Warnings depend on the speed of the machine.
             .env("BELLWETHER_LOG", "error")
             .process_group(0)

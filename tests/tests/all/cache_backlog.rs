@@ -41,6 +41,23 @@ async fn small_backlog_with_tags_is_stored() -> Result<()> {
     miss_in_tasks(&open(&server.url()).await?.with_tags(["all"])?, 1_000).await
 }
 
+#[tokio::test]
+async fn backlog_of_calls_that_nobody_polls_delays_no_other_call() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let store = StoreBuilder::new(server.url()).open().await?;
+    let (cache, lock) = (Caches::new(store.clone()).cache("pages").open()?, Locks::new(store).lock("busy"));
+    // The connection is never idle.
+    tokio::spawn(async move { while lock.try_acquire().await.is_ok() {} });
+    let read = |page| cache.get_many::<u8, _>((0..100).map(move |number| format!("{page}:{number}")));
+    let mut paused: Vec<_> = (0..1_000).map(|page| Box::pin(read(page))).collect();
+    for call in &mut paused {
+        assert!(tokio::task::unconstrained(call).now_or_never().is_none());
+    }
+    timeout(Duration::from_secs(30), cache.set("progress", &1, None)).await??;
+    assert_eq!(try_join_all(paused).await?.len(), 1_000);
+    Ok(())
+}
+
 mod floods {
     use super::*;
 
@@ -64,23 +81,6 @@ mod floods {
         let cache = open(&server.url()).await?;
         timeout(PATIENCE, try_join_all((0..MISSES).map(|number| miss(cache.clone(), number)))).await??;
         assert_eq!(stored(&cache, MISSES).await?, MISSES);
-        Ok(())
-    }
-
-    #[tokio::test]
-    async fn backlog_of_calls_that_nobody_polls_delays_no_other_call() -> Result<()> {
-        let server = spawn_blocking(Server::start).await??;
-        let store = StoreBuilder::new(server.url()).open().await?;
-        let (cache, lock) = (Caches::new(store.clone()).cache("pages").open()?, Locks::new(store).lock("busy"));
-        // The connection is never idle.
-        tokio::spawn(async move { while lock.try_acquire().await.is_ok() {} });
-        let read = |page| cache.get_many::<u8, _>((0..100).map(move |number| format!("{page}:{number}")));
-        let mut paused: Vec<_> = (0..1_000).map(|page| Box::pin(read(page))).collect();
-        for call in &mut paused {
-            assert!(tokio::task::unconstrained(call).now_or_never().is_none());
-        }
-        timeout(Duration::from_secs(30), cache.set("progress", &1, None)).await??;
-        assert_eq!(try_join_all(paused).await?.len(), 1_000);
         Ok(())
     }
 }

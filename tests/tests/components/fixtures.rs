@@ -8,7 +8,7 @@ use bellwether::{CallLimits, GuestPolicy, Runtime, Tenant};
 use bellwether_tests::Cluster;
 
 /// The cluster of all tests that cause no fault. Each of them keeps to a prefix or to tenants of its own.
-pub(crate) static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start().unwrap());
+pub(crate) static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start_without_replicas().unwrap());
 
 /// A policy that grants all locks and caches.
 pub(crate) fn granted() -> GuestPolicy {

@@ -119,28 +119,6 @@ fn ask(plugin: &Plugin<wit::Asker>) -> JoinHandle<Result<u32, GuestError>> {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
-fn burst_of_calls_leaves_room_for_the_service_and_for_other_tenants() {
-    // The address space is the limit on a system that allows more mappings than Linux does by default.
-    alone("-v 40000000000", async |metrics| {
-        let platform = Platform::new(Runtime::builder()).await;
-        let (busy, quiet) = (platform.add("busy", granted()).await, platform.add("quiet", granted()).await);
-        let (before, stalled) = (metrics.get(MAPPINGS), platform.database.write().await);
-        let calls: Vec<_> = (0..12_000).map(|_| ask(&busy)).collect();
-        let refused = || calls.iter().filter(|call| call.is_finished()).count();
-        until("the burst", async || refused() + platform.asked.load(SeqCst) == calls.len()).await;
-        assert!((1..8_000).contains(&refused()) && metrics.get("bellwether_budget_refusals_total") == refused(), "{}", refused());
-        assert_eq!(call!(quiet, call_run(false)).await, Ok(1));
-        std::thread::scope(|scope| (0..200).for_each(|_| drop(scope.spawn(|| std::thread::sleep(Duration::from_millis(100))))));
-        drop(stalled);
-        for end in join_all(calls).await {
-            assert!(matches!(end, Ok(Ok(1) | Err(GuestError::NoRoom { .. }))), "{end:?}");
-        }
-        assert!(metrics.get(MAPPINGS) < before + 20);
-    });
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
 fn call_waits_for_room_within_its_deadline_and_idle_instances_give_way() {
     alone("-v 100000000", async |metrics| {
         let platform = Platform::new(Runtime::builder().pooled_instances(0)).await;
@@ -180,12 +158,6 @@ async fn fill_the_budget_and_call_inside(metrics: Metrics) {
 #[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
 fn inner_calls_have_room_in_a_small_budget() {
     alone("-v 33554432", fill_the_budget_and_call_inside);
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
-fn inner_calls_can_wait_although_their_queue_is_long() {
-    alone("-v 10000000000", fill_the_budget_and_call_inside);
 }
 
 #[test]
@@ -344,4 +316,42 @@ fn pool_restricts_neither_the_number_of_calls_nor_their_shape_nor_their_limits()
             }
         }
     });
+}
+
+mod floods {
+    use super::*;
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
+    fn burst_of_calls_leaves_room_for_the_service_and_for_other_tenants() {
+        // The address space is the limit on a system that allows more mappings than Linux does by default.
+        alone("-v 40000000000", async |metrics| {
+            let platform = Platform::new(Runtime::builder()).await;
+            let (busy, quiet) = (platform.add("busy", granted()).await, platform.add("quiet", granted()).await);
+            let (before, stalled) = (metrics.get(MAPPINGS), platform.database.write().await);
+            let calls: Vec<_> = (0..12_000).map(|_| ask(&busy)).collect();
+            let refused = || calls.iter().filter(|call| call.is_finished()).count();
+            until("the burst", async || refused() + platform.asked.load(SeqCst) == calls.len()).await;
+            assert!(
+                (1..8_000).contains(&refused()) && metrics.get("bellwether_budget_refusals_total") == refused(),
+                "{}",
+                refused()
+            );
+            assert_eq!(call!(quiet, call_run(false)).await, Ok(1));
+            std::thread::scope(|scope| {
+                (0..200).for_each(|_| drop(scope.spawn(|| std::thread::sleep(Duration::from_millis(100)))))
+            });
+            drop(stalled);
+            for end in join_all(calls).await {
+                assert!(matches!(end, Ok(Ok(1) | Err(GuestError::NoRoom { .. }))), "{end:?}");
+            }
+            assert!(metrics.get(MAPPINGS) < before + 20);
+        });
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
+    fn inner_calls_can_wait_although_their_queue_is_long() {
+        alone("-v 10000000000", fill_the_budget_and_call_inside);
+    }
 }

@@ -272,43 +272,6 @@ fn reload_replaces_and_adds_stages_together_with_the_guests() {
     assert!(server.reload(&config(&two)).contains("need a restart: stage.squeeze\n"));
 }
 
-#[test]
-fn reload_under_load_loses_no_request() {
-    let server = Reloading::start(&guest("a", "reuse = 10"), &["--watch"]);
-    server.write("next.wasm", build(b"howdy"));
-    let (address, is_over) = (&server.serving.address, &AtomicBool::new(false));
-    std::thread::scope(|scope| {
-        let clients = ["/hello", "/hello", "/nap/20", "/keep-released/x"].map(|path| {
-            scope.spawn(move || {
-                let mut stream = TcpStream::connect(address).unwrap();
-                while !is_over.load(Relaxed) {
-                    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).unwrap();
-                    let head = next_response(&mut stream);
-                    assert!(head.starts_with("HTTP/1.1 200"), "{path}: {head}");
-                }
-            })
-        });
-        let reloads = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            for round in 0..12 {
-                // The host goes from guest to guest, and each gets other builds and quotas.
-                let (name, (file, word)) =
-                    (["a", "b"][round / 3 % 2], [("next.wasm", "howdy"), ("app.wasm", "hello")][round % 2]);
-                let config = guest(name, &format!("reuse = 10\nquotas.calls = {}", 100 + round));
-                server.reload(&config.replace("app.wasm", file).replace("host = \"b\"", "host = \"a\""));
-                assert_eq!(server.get("a", "/hello"), format!("{word} from a"));
-            }
-        }));
-        is_over.store(true, Relaxed);
-        reloads.unwrap();
-        for client in clients {
-            client.join().unwrap();
-        }
-    });
-    server.write("app.wasm", build(b"howdy"));
-    server.notes_until("app.wasm again");
-    assert_eq!(server.get("a", "/hello"), "howdy from a", "`--watch` follows the guests of the last reload");
-}
-
 /// The smallest handler, which is quick to load.
 const SILENT: &str = r#"(component
     (import "wasi:http/types@0.2.0" (instance $types
@@ -379,5 +342,46 @@ mod long_runs {
         let after = usage();
         let allowed = [1024, 4, 8, 64];
         assert!((0..4).all(|at| after[at] <= before[at] + allowed[at]), "KiB, files, threads, mappings: {before:?}, {after:?}");
+    }
+}
+
+mod floods {
+    use super::*;
+
+    #[test]
+    fn reload_under_load_loses_no_request() {
+        let server = Reloading::start(&guest("a", "reuse = 10"), &["--watch"]);
+        server.write("next.wasm", build(b"howdy"));
+        let (address, is_over) = (&server.serving.address, &AtomicBool::new(false));
+        std::thread::scope(|scope| {
+            let clients = ["/hello", "/hello", "/nap/20", "/keep-released/x"].map(|path| {
+                scope.spawn(move || {
+                    let mut stream = TcpStream::connect(address).unwrap();
+                    while !is_over.load(Relaxed) {
+                        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).unwrap();
+                        let head = next_response(&mut stream);
+                        assert!(head.starts_with("HTTP/1.1 200"), "{path}: {head}");
+                    }
+                })
+            });
+            let reloads = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+                for round in 0..12 {
+                    // The host goes from guest to guest, and each gets other builds and quotas.
+                    let (name, (file, word)) =
+                        (["a", "b"][round / 3 % 2], [("next.wasm", "howdy"), ("app.wasm", "hello")][round % 2]);
+                    let config = guest(name, &format!("reuse = 10\nquotas.calls = {}", 100 + round));
+                    server.reload(&config.replace("app.wasm", file).replace("host = \"b\"", "host = \"a\""));
+                    assert_eq!(server.get("a", "/hello"), format!("{word} from a"));
+                }
+            }));
+            is_over.store(true, Relaxed);
+            reloads.unwrap();
+            for client in clients {
+                client.join().unwrap();
+            }
+        });
+        server.write("app.wasm", build(b"howdy"));
+        server.notes_until("app.wasm again");
+        assert_eq!(server.get("a", "/hello"), "howdy from a", "`--watch` follows the guests of the last reload");
     }
 }

@@ -179,37 +179,42 @@ fn nginx() -> PathBuf {
     [unpacked, "/usr/sbin/nginx".into()].into_iter().find(|path| path.exists()).unwrap_or_else(|| "nginx".into())
 }
 
-#[test]
-fn rolling_restart_behind_nginx_loses_no_request() {
-    let mut backends = [(); 2].map(|()| Backend::start(free_port(), "0s"));
-    let load = Load::start(&backends, "proxy_pass http://both;");
-    for at in [0, 1] {
-        backends.iter().for_each(Backend::wait_for_requests);
-        terminate(&backends[at].serving.child);
-        backends[at].restart("0s");
-    }
-    backends.iter().for_each(Backend::wait_for_requests);
-    load.assert_none_failed();
-}
+mod floods {
+    use super::*;
 
-/// This nginx tries no other process, and has no health checks. The test makes those, and is as late as a real balancer.
-#[test]
-fn rolling_restart_behind_health_checks_needs_no_retry() {
-    let mut backends = [(); 2].map(|()| Backend::start(free_port(), "1h"));
-    let choice = "set $up first; if (-f first-is-unready) { set $up second; } proxy_pass http://$up; proxy_next_upstream off;";
-    let load = Load::start(&backends, choice);
-    let mark = load.folder.join("first-is-unready");
-    for (leaving, staying) in [(0, 1), (1, 0)] {
-        backends[leaving].wait_for_requests();
-        terminate(&backends[leaving].serving.child);
-        until("it is unready", || probe(backends[leaving].probes, "/ready") == 503);
-        backends[leaving].wait_for_requests();
-        if leaving == 0 { fs::write(&mark, "") } else { fs::remove_file(&mark) }.unwrap();
-        backends[staying].wait_for_requests();
-        // This ends the delay.
-        terminate(&backends[leaving].serving.child);
-        backends[leaving].restart("1h");
-        assert_eq!(probe(backends[leaving].probes, "/ready"), 200);
+    #[test]
+    fn rolling_restart_behind_nginx_loses_no_request() {
+        let mut backends = [(); 2].map(|()| Backend::start(free_port(), "0s"));
+        let load = Load::start(&backends, "proxy_pass http://both;");
+        for at in [0, 1] {
+            backends.iter().for_each(Backend::wait_for_requests);
+            terminate(&backends[at].serving.child);
+            backends[at].restart("0s");
+        }
+        backends.iter().for_each(Backend::wait_for_requests);
+        load.assert_none_failed();
     }
-    load.assert_none_failed();
+
+    /// This nginx tries no other process, and has no health checks. The test makes those, and is as late as a real balancer.
+    #[test]
+    fn rolling_restart_behind_health_checks_needs_no_retry() {
+        let mut backends = [(); 2].map(|()| Backend::start(free_port(), "1h"));
+        let choice =
+            "set $up first; if (-f first-is-unready) { set $up second; } proxy_pass http://$up; proxy_next_upstream off;";
+        let load = Load::start(&backends, choice);
+        let mark = load.folder.join("first-is-unready");
+        for (leaving, staying) in [(0, 1), (1, 0)] {
+            backends[leaving].wait_for_requests();
+            terminate(&backends[leaving].serving.child);
+            until("it is unready", || probe(backends[leaving].probes, "/ready") == 503);
+            backends[leaving].wait_for_requests();
+            if leaving == 0 { fs::write(&mark, "") } else { fs::remove_file(&mark) }.unwrap();
+            backends[staying].wait_for_requests();
+            // This ends the delay.
+            terminate(&backends[leaving].serving.child);
+            backends[leaving].restart("1h");
+            assert_eq!(probe(backends[leaving].probes, "/ready"), 200);
+        }
+        load.assert_none_failed();
+    }
 }

@@ -100,7 +100,7 @@ async fn replica_is_asked_to_track_again_with_growing_pauses() {
     assert_eq!(read(&here, "a").await, None);
     let mut counting = Counting::on(&replica).unwrap();
     let attempts = || Ok((counting.so_far()?.of("client|tracking") >= 5).then_some(()));
-    until("five more attempts", attempts).unwrap();
+    with_limit(BEFORE_TIMEOUTS, || until("five more attempts", attempts)).unwrap();
     // Each pause is twice as long as the one before. The first is cut short when tracking starts again.
     assert!(begun.elapsed() > Duration::from_millis(50 + 100 + 200), "{:?}", begun.elapsed());
 }

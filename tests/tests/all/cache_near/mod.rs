@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether::cache::{Cache, CacheSettings, Caches, EnvelopeChoice, Found, NearLimits, StageChoice};
 use bellwether::names::Prefix;
 use bellwether::store::{Store, StoreBuilder};
-use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE, with_limit};
 use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions};
 use tokio::time::{Instant, sleep};
 
@@ -66,7 +66,7 @@ fn gets(servers: &[&Server]) -> u64 {
 
 /// Waits until the cache reads the entry without a request.
 async fn wait_for_copy(cache: &Cache, key: &str, servers: &[&Server]) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + BEFORE_TIMEOUTS;
     loop {
         read(cache, key).await.unwrap();
         let before = gets(servers);

@@ -75,7 +75,7 @@ async fn open_connection_authenticates_again_before_its_token_expires() {
     assert!(!before.is_empty());
     let begun = Instant::now();
     while !has_logged_in_again(&mut admin) {
-        assert!(begun.elapsed() < PATIENCE, "the client does not log in again");
+        assert!(begun.elapsed() < BEFORE_TIMEOUTS, "the client does not log in again");
         sleep(Duration::from_millis(20)).await;
     }
     store.check().await.unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether::error::{Error, Invalid, Unavailable, UnavailableReason};
 use bellwether::lock::Locks;
 use bellwether::store::{Store, StoreBuilder};
-use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE};
 use bellwether_tests::{Server, ServerOptions};
 use tokio::time::{Instant, sleep};
 

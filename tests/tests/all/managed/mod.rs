@@ -9,7 +9,7 @@ use bellwether::error::{Error, Invalid, Unavailable, UnavailableReason};
 use bellwether::lock::Locks;
 use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
-use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE, with_limit};
 use bellwether_tests::{Server, ServerOptions, until};
 use tokio::time::{Instant, sleep};
 
@@ -98,7 +98,8 @@ async fn replica_is_recognised_without_the_command_role() {
     assert_eq!(cache.get::<u32>("a").await.unwrap(), None);
     let mut counting = Counting::on(&replica).unwrap();
     // The store repeats its attempts, because the replica may be promoted.
-    until("two more attempts", || Ok((counting.so_far()?.of("client|tracking") >= 2).then_some(()))).unwrap();
+    let attempts = || Ok((counting.so_far()?.of("client|tracking") >= 2).then_some(()));
+    with_limit(BEFORE_TIMEOUTS, || until("two more attempts", attempts)).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

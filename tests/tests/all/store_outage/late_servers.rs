@@ -37,14 +37,14 @@ async fn works(store: &dyn Store, copies: &Copies) {
     let mut watch = loop {
         match store.watch(&lock).await {
             Ok(watch) => break watch,
-            Err(error) => assert!(begun.elapsed() < PATIENCE, "{error}"),
+            Err(error) => assert!(begun.elapsed() < BEFORE_TIMEOUTS, "{error}"),
         }
     };
     assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
     store.set(&entry("key"), None).await.unwrap();
     store.check().await.unwrap();
     while !copies.trusts.load(Ordering::Relaxed) {
-        assert!(begun.elapsed() < PATIENCE, "invalidation messages never start");
+        assert!(begun.elapsed() < BEFORE_TIMEOUTS, "invalidation messages never start");
         sleep(Duration::from_millis(10)).await;
     }
 }

@@ -8,7 +8,7 @@ use bellwether::clock::Millis;
 use bellwether::error::{Unavailable, UnavailableReason};
 use bellwether::names::{LockKeys, Prefix};
 use bellwether::store::{Attempt, Entry, Release, ReleaseOutcome, Store, StoreBuilder, Token};
-use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE};
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep};
@@ -77,7 +77,7 @@ async fn wait_until_available(store: &dyn Store, key: &str) -> Duration {
     let begun = Instant::now();
     while let Err(error) = store.get(key).await {
         assert!(matches!(error, Error::Unavailable(_)), "{error}");
-        assert!(begun.elapsed() < PATIENCE, "still: {error}");
+        assert!(begun.elapsed() < BEFORE_TIMEOUTS, "still: {error}");
         sleep(Duration::from_millis(10)).await;
     }
     begun.elapsed()

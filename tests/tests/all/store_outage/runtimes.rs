@@ -32,7 +32,7 @@ fn recovery_is_noticed_by_a_runtime_that_only_runs_during_calls() {
     server.restart().unwrap();
     let begun = Instant::now();
     while runtime.block_on(store.get("key")).is_err() {
-        assert!(begun.elapsed() < PATIENCE, "the store never becomes available again");
+        assert!(begun.elapsed() < BEFORE_TIMEOUTS, "the store never becomes available again");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -164,9 +164,10 @@ pub(crate) async fn grant_has_a_short_lease_until_it_is_confirmed(store: Shared,
 }
 
 pub(crate) async fn ended_lease_is_noticed_by_the_next_attempt(store: Shared, name: &str) {
-    let (lock, waiter) = (lock(name), token());
-    fence(store.acquire(&lock, &token(), Some(ms(30))).await.unwrap());
-    outlast(30).await;
+    let (lock, holder, waiter) = (lock(name), token(), token());
+    fence(store.acquire(&lock, &holder, Some(ms(LONG))).await.unwrap());
+    busy(store.attempt(&lock, &acquire_request(&waiter, None), FAIR).await.unwrap());
+    let_lease_end(&store, &lock, &holder).await;
     assert!(
         !matches!(store.attempt(&lock, &acquire_request(&waiter, None), FAIR).await.unwrap(), Attempt::Busy { .. }),
         "a lease of 30 ms does not end"

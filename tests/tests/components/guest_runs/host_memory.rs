@@ -82,6 +82,17 @@ async fn server() -> Server {
     server
 }
 
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads the peak of the memory from /proc")]
+async fn large_results_that_exceed_the_memory_together_all_arrive() {
+    drop(probe().await);
+    let server = server().await;
+    for key in ["packed", "noise"] {
+        let few = measure(&server, &format!("cache flood large {key} 20 0"), PATIENCE);
+        assert!(few.end.contains("20 values of Some(Ok(Some(15728645)))"), "{key}: {few:?}");
+    }
+}
+
 mod floods {
     use super::*;
 
@@ -104,8 +115,6 @@ mod floods {
             let whole = measure(&server, &format!("cache flood large {key} 100 1000"), PATIENCE);
             println!("{key}: {whole:?}");
             assert!(whole.was_flooded(100) && whole.peak < MAX_PEAK, "{key}: {whole:?}");
-            let few = measure(&server, &format!("cache flood large {key} 20 0"), PATIENCE);
-            assert!(few.end.contains("20 values of Some(Ok(Some(15728645)))"), "{key}: {few:?}");
         }
     }
 }

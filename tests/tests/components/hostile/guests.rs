@@ -40,7 +40,7 @@ impl End {
 }
 
 /// Kinds of guests: the name in the table, the command of the guest, and the end.
-const KINDS: [(&str, &str, End); 26] = [
+const KINDS: [(&str, &str, End); 18] = [
     ("loop without calls", "loop", End::Deadline),
     ("loop of calls", "loop-and-call", End::Deadline),
     ("loop of output", "loop-and-print", End::Deadline),
@@ -48,13 +48,8 @@ const KINDS: [(&str, &str, End); 26] = [
     ("recursion", "recurse", End::Trap("call stack exhausted")),
     ("memory growth", "grow", End::Memory),
     ("memory growth after refusals", "grow-on", End::Deadline),
-    ("20,000 open locks", "open 20000", End::Itself(0, "10000 opened, then Error::Limit(")),
-    ("20,000 calls at once", "call 20000", End::Itself(0, "10000 of 20000 refused: Some(Error::Limit(\"calls in flight")),
     ("64 GiB in one call", "repeat-one-argument", End::Trap("`call_bytes`")),
-    ("20,000 leaked revisions", "leak-revisions 20000", End::Itself(0, "9999 leaked, then Error::Limit(")),
-    ("5,000 waiting updates, then a trap", "queue-and-trap 5000", End::Trap("unreachable")),
     ("loop of updates", "flood-updates", End::Deadline),
-    ("1,000 commits of one revision", "commit-often 1000", End::Itself(0, "999 refused, Ok(Some([1]))")),
     ("updates with huge values", "huge-updates", End::Itself(0, "stored: Ok(false)")),
     ("extreme counters", "extreme-counters", End::Itself(0, "unchanged")),
     ("extreme rates", "extreme-rates", End::Itself(0, "decided")),
@@ -63,9 +58,6 @@ const KINDS: [(&str, &str, End); 26] = [
     ("trap in a call", "trap-in-a-call", End::Trap("unreachable")),
     ("exit in a call", "exit-in-a-call", End::Itself(1, "")),
     ("names of others", "names", End::Itself(0, "refused")),
-    ("1,000 locks, then return", "hold 1000 return", End::Itself(0, "1000 held")),
-    ("1,000 locks, then exit", "hold 1000 exit", End::Itself(1, "1000 held")),
-    ("1,000 locks, then a trap", "hold 1000 trap", End::Trap("unreachable")),
     ("1,000 locks, then a loop", "hold 1000 loop", End::Deadline),
 ];
 
@@ -107,10 +99,7 @@ fn hostile_guests_end_in_their_errors_beside_a_neighbour() {
 async fn all_kinds() {
     let platform = Platform::start(|builder| builder).await;
     let guest = platform.tenant(DEADLINE).load(&*child::GUEST).await.unwrap();
-    for (kind, command, end) in KINDS {
-        let guest = platform.tenant(end.deadline()).load(&*child::GUEST).await.unwrap();
-        platform.endure(kind, run(&guest, command, end)).await;
-    }
+    endure_each(&platform, &KINDS).await;
     for (kind, module, end) in CORE_KINDS {
         let (tenant, wasm) = (platform.tenant(end.deadline()), ComponentSource::from(Wasm::named(kind, component(module))));
         let trial_start = async {
@@ -137,6 +126,13 @@ async fn all_kinds() {
         assert_guests_have_a_low_priority();
     }
     platform.end().await;
+}
+
+async fn endure_each(platform: &Platform, kinds: &[(&str, &str, End)]) {
+    for &(kind, command, end) in kinds {
+        let guest = platform.tenant(end.deadline()).load(&*child::GUEST).await.unwrap();
+        platform.endure(kind, run(&guest, command, end)).await;
+    }
 }
 
 /// Most other tests turn the priorities off.
@@ -187,4 +183,33 @@ pub(super) fn component(module: &str) -> Vec<u8> {
         )"#
     );
     wat::parse_str(text).unwrap()
+}
+
+mod floods {
+    use super::*;
+
+    /// Kinds that compute for seconds before they end. With their low priority, that takes minutes beside other tests.
+    const KINDS: [(&str, &str, End); 8] = [
+        ("20,000 open locks", "open 20000", End::Itself(0, "10000 opened, then Error::Limit(")),
+        ("20,000 calls at once", "call 20000", End::Itself(0, "10000 of 20000 refused: Some(Error::Limit(\"calls in flight")),
+        ("20,000 leaked revisions", "leak-revisions 20000", End::Itself(0, "9999 leaked, then Error::Limit(")),
+        ("5,000 waiting updates, then a trap", "queue-and-trap 5000", End::Trap("unreachable")),
+        ("1,000 commits of one revision", "commit-often 1000", End::Itself(0, "999 refused, Ok(Some([1]))")),
+        ("1,000 locks, then return", "hold 1000 return", End::Itself(0, "1000 held")),
+        ("1,000 locks, then exit", "hold 1000 exit", End::Itself(1, "1000 held")),
+        ("1,000 locks, then a trap", "hold 1000 trap", End::Trap("unreachable")),
+    ];
+
+    #[test]
+    fn hostile_floods_end_in_their_errors_beside_a_neighbour() {
+        child::run("hostile::guests::floods::all_kinds", None);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "child process"]
+    async fn all_kinds() {
+        let platform = Platform::start(|builder| builder).await;
+        endure_each(&platform, &KINDS).await;
+        platform.end().await;
+    }
 }

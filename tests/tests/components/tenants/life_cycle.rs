@@ -121,22 +121,6 @@ async fn tenant_that_was_removed_cannot_touch_its_successor() {
 }
 
 #[tokio::test]
-async fn tenants_come_and_go_a_thousand_times() {
-    // A place that a tenant kept would soon be missed.
-    let runtime = build(Runtime::builder().reserve_instances(4)).await;
-    let _keeps_the_code = Kind::Plugin.add(&runtime, "staying", granted()).await;
-    for round in 0..1_000 {
-        // Plugins load fastest.
-        let kind = KINDS.get(round % 50).unwrap_or(&Kind::Plugin);
-        let (tenant, guest) = kind.add(&runtime, &format!("shop-{}", round % 7), granted()).await;
-        guest.answers(&format!("hold job; set pages {round} value"), "ok").await;
-        let usage = tenant.remove().await;
-        assert_eq!((usage.calls, usage.memory, tenant.delete_data().await.unwrap()), (1, 0, 1), "round {round}");
-    }
-    assert_eq!(runtime.tenants().len(), 1);
-}
-
-#[tokio::test]
 async fn tenant_is_removed_and_deleted_on_a_cluster() {
     let runtime = build(Runtime::builder().store(CLUSTER.url())).await;
     let writes = (0..30).map(|n| format!("set cache-{} key-{n} value", n % 3)).collect::<Vec<_>>().join(";");
@@ -214,4 +198,24 @@ async fn shutdown_ends_calls_after_the_grace_and_releases_their_locks() {
     assert_shut_down(call_instance(&mut instance, "nothing").await);
     assert_closed(runtime.tenant("late", granted()), "late");
     assert_eq!(runtime.shutdown_within(Duration::ZERO).await.ended_calls, 0);
+}
+
+mod long_runs {
+    use super::*;
+
+    #[tokio::test]
+    async fn tenants_come_and_go_a_thousand_times() {
+        // A place that a tenant kept would soon be missed.
+        let runtime = build(Runtime::builder().reserve_instances(4)).await;
+        let _keeps_the_code = Kind::Plugin.add(&runtime, "staying", granted()).await;
+        for round in 0..1_000 {
+            // Plugins load fastest.
+            let kind = KINDS.get(round % 50).unwrap_or(&Kind::Plugin);
+            let (tenant, guest) = kind.add(&runtime, &format!("shop-{}", round % 7), granted()).await;
+            guest.answers(&format!("hold job; set pages {round} value"), "ok").await;
+            let usage = tenant.remove().await;
+            assert_eq!((usage.calls, usage.memory, tenant.delete_data().await.unwrap()), (1, 0, 1), "round {round}");
+        }
+        assert_eq!(runtime.tenants().len(), 1);
+    }
 }
