@@ -339,7 +339,7 @@ mod floods {
             );
             assert_eq!(call!(quiet, call_run(false)).await, Ok(1));
             std::thread::scope(|scope| {
-                (0..200).for_each(|_| drop(scope.spawn(|| std::thread::sleep(Duration::from_millis(100)))))
+                (0..200).for_each(|_| drop(scope.spawn(|| std::thread::sleep(Duration::from_millis(100)))));
             });
             drop(stalled);
             for end in join_all(calls).await {
