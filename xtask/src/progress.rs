@@ -27,8 +27,9 @@ pub(crate) fn show<T>(title: &str, log: &Path, work: impl FnOnce() -> T) -> T {
 
 /// The state of the last test program in a log, and the failures of all.
 fn summary(log: &str) -> String {
-    let running = log.rsplit("\ntest result: ").next().unwrap_or(log);
-    let total = running.lines().find_map(|line| line.strip_prefix("running ")?.split(' ').next()?.parse::<usize>().ok());
+    let running = log.rsplit_once("\nrunning ").map(|(_, last)| last).filter(|last| !last.contains("\ntest result: "));
+    let running = running.unwrap_or_default();
+    let total = running.split(' ').next().and_then(|total| total.parse::<usize>().ok());
     let Some(total) = total else { return "still running".to_owned() };
     let outcomes = running.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... "));
     // With one thread, the harness prints the name of a test at its start.
@@ -44,7 +45,7 @@ mod tests {
 
     #[test]
     fn progress_counts_the_ended_tests_of_the_last_program() {
-        let first = "\nrunning 1 test\ntest a ... ok\n\ntest result: ok. 1 passed\n";
+        let first = "\nrunning 1 test\ntest a ... ok\n\ntest result: ok. 1 passed\ntest with_its_own_harness ... ok\n";
         let second = "\nrunning 4 tests\ntest b has been running for over 60 seconds\ntest c ... ok\ntest d ... ";
         assert_eq!(summary(first), "still running");
         assert_eq!(summary(&format!("{first}{second}")), "1 of 4 tests");
