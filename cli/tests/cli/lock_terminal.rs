@@ -7,9 +7,11 @@ use crate::support::{PROGRAM, redis};
 /// A shell at a terminal. Each pair of arguments is a text to wait for and the input to type then. Empty input waits until the command has
 /// stopped too. A command that reads and has not stopped yet would get the next input instead of the shell.
 const TERMINAL: &str = r#"
-import os, pty, select, subprocess, sys, time
+import os, pty, select, signal, subprocess, sys, time
 pid, fd = pty.fork()
 if pid == 0:
+    # Tests in the background of a script start with SIGINT ignored, and the shell would pass that on.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
     os.environ["PS1"] = "$> "
     os.execvp("bash", ["bash", "--norc", "--noprofile", "-i"])
 def reads():

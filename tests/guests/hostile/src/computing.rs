@@ -4,8 +4,6 @@ use std::hint::black_box;
 
 use crate::open_cache;
 
-/// A test looks for this frame in a stack.
-#[inline(never)]
 pub(crate) fn endless() {
     let mut turns = 0_u64;
     loop {
