@@ -13,14 +13,14 @@ use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 
 use super::counter;
 use super::revision::{CborChange, Committed, Revision};
 use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key};
-use crate::clock::Millis;
+use crate::clock::{MAX_TIME, Millis};
 use crate::envelope::{Envelope, HEADER, StageId};
 use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::store::{AddRequest, Reply};
@@ -30,6 +30,9 @@ const EXACT: u64 = 1 << 53;
 
 /// What a counter counts for in quotas, besides its key, before its sum is known.
 const COUNTER_BYTES: usize = HEADER + 9;
+
+/// In how many steps the time of a follower passes.
+const FOLLOWER_STEPS: u32 = 16;
 
 /// The increments that wait. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -167,7 +170,23 @@ impl Increment {
             return Role::Leader(prepared);
         }
         drop(prepared);
-        Role::Follower(answer.await.unwrap_or_else(|_| Err(self.unanswered())))
+        Role::Follower(self.follow(answer).await)
+    }
+
+    /// Waits for the leader, whose runtime may stand still. The time passes in steps, so a process that is late as a whole gets more.
+    async fn follow(&self, mut answer: oneshot::Receiver<Attempt>) -> Attempt {
+        // A store in memory can be used without a runtime, and so without a timer.
+        if Handle::try_current().is_err() {
+            return answer.await.unwrap_or_else(|_| Err(self.unanswered()));
+        }
+        let inner = &self.cache.inner;
+        let limit = inner.update_timeout.saturating_add(inner.store.free.response_timeout().unwrap_or(Duration::from_secs(1)));
+        for _ in 0..FOLLOWER_STEPS {
+            if let Ok(answer) = timeout(limit.min(MAX_TIME) / FOLLOWER_STEPS, &mut answer).await {
+                return answer.unwrap_or_else(|_| Err(self.unanswered()));
+            }
+        }
+        Err(self.unanswered())
     }
 
     /// Has `write` add the total of this increment and those that wait to a counter at `count`. Answers these, and returns its own sum.
@@ -209,7 +228,7 @@ impl Increment {
     }
 
     fn unanswered(&self) -> Error {
-        let why = UnavailableReason::Disconnected("the task that sent the increment has ended".to_owned());
+        let why = UnavailableReason::Disconnected("the task that sent the increment has ended, or stands still".to_owned());
         Unavailable { store: self.cache.inner.store.free.address().to_owned(), why }.into()
     }
 }
