@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::Cache;
+use super::claim::lease::ClaimLease;
 use super::faults::{is_outage, is_refusal};
 use crate::envelope::EntryHeader;
 use crate::error::Error;
@@ -22,6 +23,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How much later than the reply to a poll a notification can arrive, as it has a connection of its own.
 const NOTIFICATION_DELAY: Duration = Duration::from_secs(2);
 
+/// A reply that waits for its caller for this long shows that the process is late.
+const LATE: Duration = Duration::from_secs(1);
+
 /// The most names for which one kind of warning is logged. Guests choose the names.
 const MAX_NAMES: usize = 100;
 
@@ -31,6 +35,8 @@ pub(super) struct Warnings {
     pub(super) without_store: RateLimit,
     unreadable: RateLimit,
     not_stored: RateLimit,
+    late: RateLimit,
+    expired: RateLimit,
     pub(super) long_waits: MentionedNames,
     /// The buckets of which the log has said that they leave out a compressor.
     #[cfg(any(test, feature = "component"))]
@@ -95,6 +101,29 @@ impl Cache {
         if let Some(reads) = self.inner.warnings.about(error).unreadable.record() {
             let (tenant, cache) = (self.tenant(), self.name());
             tracing::warn!(tenant, cache, reads, %error, "an entry cannot be read: its value is computed again");
+        }
+    }
+
+    /// `unread`: for how long the reply to a claim has waited for its caller.
+    pub(super) fn warn_if_late(&self, unread: Duration) {
+        if let Some(claims) = (unread >= LATE).then(|| self.inner.warnings.late.record()).flatten() {
+            let (tenant, cache) = (self.tenant(), self.name());
+            tracing::warn!(
+                tenant,
+                cache,
+                claims,
+                ?unread,
+                "this process is late to read the replies to its claims: give it more processors or less work, and move blocking calls to `spawn_blocking`"
+            );
+        }
+    }
+
+    /// Counts a claim if its lease is over. `effect`: what that means for the caller.
+    pub(super) fn count_if_expired(&self, lease: &ClaimLease, effect: &str) {
+        let Some(why) = lease.expiry() else { return };
+        Fallback::ExpiredClaim.count();
+        if let Some(claims) = self.inner.warnings.expired.record() {
+            tracing::warn!(tenant = self.tenant(), cache = self.name(), claims, why, "a claim has expired, so {effect}");
         }
     }
 

@@ -2,11 +2,9 @@
 
 use tokio::time::Instant;
 
-use super::budget::read_memory::Reservation;
-use super::claim::flights::{Expected, FlightOutcome};
+use super::claim::ask::{ClaimReply, Claimant, Question};
 use super::{Cache, CacheBuilder, Caches, Key, Pinned, StageChoice, Vacancy};
 use crate::error::{Error, Limit};
-use crate::store::ClaimRequest;
 
 impl Caches {
     /// Begins to open a cache of responses.
@@ -35,16 +33,8 @@ impl Cache {
     /// it.
     pub(crate) async fn claim_early(&self, key: &str, content: Option<&[u8]>, began: Instant) -> Result<Option<Vacancy>, Error> {
         let key = self.stored_key((key, self.parse_content(content)?.as_ref())).await?;
-        let request = ClaimRequest { early: u64::MAX, ..self.claim_request(None)? };
-        match self
-            .inner
-            .ongoing
-            .flights
-            .claim(&self.cache_store(None), &key, &request, Expected::Anything, &mut Reservation::default())
-            .await?
-            .0
-        {
-            FlightOutcome::Claimed(lease) => Ok(Some(Vacancy::new(self.clone(), lease, self.hold_tags().await?).begun_at(began))),
+        match Claimant::of(self).claim(&key, Question { early: u64::MAX, ..Question::default() }).await? {
+            ClaimReply::Claimed(lease) => Ok(Some(Vacancy::new(self.clone(), lease, &self.hold_tags().await?).begun_at(began))),
             _ => Ok(None),
         }
     }

@@ -56,6 +56,7 @@ use self::budget::read_memory::{ReadMemory, TenantReadMemory};
 use self::budget::write_quota::WriteQuota;
 use self::claim::flights::Flights;
 use self::claim::in_process::InProcess;
+use self::claim::owner::ClaimOwner;
 use self::claim::pending::PendingClaims;
 use self::compute::pending_fills::PendingFills;
 use self::fallbacks::Warnings;
@@ -202,6 +203,7 @@ struct Inner {
 /// The work that all handles of one store have under way. It is behind one pointer, because each new instance of a guest clones it.
 #[derive(Debug, Default)]
 struct Ongoing {
+    claims: Arc<ClaimOwner>,
     flights: Flights,
     in_process: InProcess,
     key_turns: KeyTurns,
@@ -366,7 +368,7 @@ impl Caches {
     /// Waits until the store knows about all vacancies that were dropped so far, about all lookups that were given up, and about all
     /// [pending fills](CacheSettings::fill_in_background).
     pub async fn wait_idle(&self) {
-        self.ongoing.flights.wait_idle().await;
+        self.ongoing.claims.wait_idle().await;
     }
 }
 

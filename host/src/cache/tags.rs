@@ -10,12 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join};
-use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Cache;
 use super::budget::metered_store::MeteredStore;
-use super::claim::delayed_tasks::DelayedTask;
 use super::metrics::Operation;
 use crate::clock::Millis;
 use crate::envelope::{Generation, Tag, TagState, is_tagged, tags};
@@ -33,14 +31,6 @@ pub(super) struct TagPreconditions {
     pub(super) began: Option<Instant>,
     /// The tags that were known when the computation began, with their generations.
     pub(super) known: Vec<Tag>,
-}
-
-/// The tags of a handle as they were when computations began.
-#[derive(Clone, Default)]
-pub(super) struct HeldTags {
-    pub(super) known: Vec<Tag>,
-    /// The store keeps their generations until the last computation has dropped this.
-    pub(super) renewal: Option<Arc<DelayedTask>>,
 }
 
 /// The state of the tags with which values are to be set, read in one request. A later invalidation is found by the reader of the
@@ -227,32 +217,24 @@ impl Cache {
     }
 
     /// Reads the generations of this handle's tags for computations that are about to begin.
-    pub(super) async fn hold_tags(&self) -> Result<HeldTags, Error> {
+    pub(super) async fn hold_tags(&self) -> Result<Arc<[Tag]>, Error> {
         if self.tags.is_empty() {
-            return Ok(HeldTags::default());
+            return Ok(Arc::default());
         }
         // It is not known yet how long the values will be kept.
-        let known = Box::pin(self.tag_snapshot(&self.tags, Some(TAG_LEASE))).await?.tags.to_vec();
-        Ok(HeldTags { known, renewal: self.renew_tags().map(Arc::new) })
+        Ok(Box::pin(self.tag_snapshot(&self.tags, Some(TAG_LEASE))).await?.tags)
     }
 
-    /// Has the store keep the generations of this handle's tags, until the result is dropped.
-    fn renew_tags(&self) -> Option<DelayedTask> {
-        let first = tag_key(&self.inner.pipeline.key_prefix, self.tags.first()?);
-        let runtime = self.inner.store.free.renewal_runtime(&Handle::try_current().ok()?);
-        let (cache, pause) = (self.clone(), TAG_LEASE.duration() / 3);
-        let renewals = self.inner.store.charged(async move {
-            loop {
-                let store = &*cache.inner.store.free;
-                let store = store.renewal_store(&first, TAG_LEASE.duration() / 5).await.unwrap_or(store);
-                let renewal = async { store.tag(&cache.tag_requests(&cache.tags, Some(TAG_LEASE))?).await };
-                if let Err(error) = renewal.await {
-                    tracing::debug!(cache = cache.name(), %error, "the tags of a computation could not be renewed: trying again");
-                }
-                sleep(pause).await;
-            }
-        });
-        Some(self.inner.ongoing.flights.background().renewals.spawn(pause, &runtime, renewals))
+    /// Has the store keep the generations of this handle's tags for another [`TAG_LEASE`].
+    pub(super) async fn renew_tags(&self) {
+        let renewal = async {
+            let (store, requests) = (&*self.inner.store.free, self.tag_requests(&self.tags, Some(TAG_LEASE))?);
+            let first = requests.first().map_or("", |first| &first.key);
+            store.renewal_store(first, TAG_LEASE.duration() / 5).await.unwrap_or(store).tag(&requests).await
+        };
+        if let Err(error) = renewal.await {
+            tracing::debug!(cache = self.name(), %error, "the tags of a computation could not be renewed: trying again");
+        }
     }
 
     /// The present generations of these tags, for a value that is kept for this long; `None` if a tag was invalidated since the

@@ -27,6 +27,7 @@ mod formats;
 mod guest_calls;
 mod herd;
 mod inspect;
+mod late_callers;
 mod long_waits;
 mod lookup;
 mod metrics;

@@ -32,6 +32,7 @@ mod open;
 pub mod redis;
 mod renewal_thread;
 mod replicas;
+pub(crate) mod sending;
 mod token;
 pub mod unreliable;
 

@@ -34,6 +34,8 @@ pub(crate) enum Fallback {
     ComputeWithoutStore,
     /// A computed value was returned, but could not be stored.
     NotStored,
+    /// The lease of a claim ended before its caller was done.
+    ExpiredClaim,
     /// An entry that could not be read counted as a miss.
     UnreadableEntry,
 }
@@ -57,6 +59,7 @@ impl Fallback {
             Self::CachePoll => "cache_poll",
             Self::ComputeWithoutStore => "compute_without_store",
             Self::NotStored => "not_stored",
+            Self::ExpiredClaim => "expired_claim",
             Self::UnreadableEntry => "unreadable_entry",
         };
         to_recorders! {

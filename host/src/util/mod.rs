@@ -6,6 +6,7 @@ pub(crate) mod backoff;
 #[cfg(feature = "component")]
 pub(crate) mod blocking;
 pub(crate) mod migrating_task;
+pub(crate) mod schedule;
 #[cfg(feature = "component")]
 pub(crate) mod weak_map;
 #[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]

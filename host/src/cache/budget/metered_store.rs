@@ -17,6 +17,7 @@ use crate::envelope::Tag;
 use crate::error::Error;
 use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
+use crate::store::sending::in_queue;
 use crate::store::{
     AddRequest, ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest,
     TouchOutcome, TouchRequest, Ttl,
@@ -180,7 +181,7 @@ impl Meter {
                     }
                 };
                 // Boxed, so that requests that need not wait stay small.
-                Box::pin(self.account.while_open(turn)).await?
+                in_queue(Box::pin(self.account.while_open(turn))).await?
             }
         };
         if is_prepaid {

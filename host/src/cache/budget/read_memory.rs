@@ -20,7 +20,6 @@ use crate::envelope::{EntryOrigin, StageId};
 use crate::error::{Error, Limit, StageKind};
 use crate::stage::builtin::Lz4Stage;
 use crate::stage::largest_payload;
-use crate::store::{ClaimOutcome, ClaimRequest, StaleValue};
 
 /// The memory that all reads of one guest, or of one tenant, can use together.
 #[derive(Debug)]
@@ -202,8 +201,8 @@ impl Reservation {
     }
 
     /// Reserves memory for an entry that may come with the answer to a claim. Returns the size of the largest that may be sent; `None`: any.
-    pub(in crate::cache) fn reserve_for_claim(&mut self, request: &ClaimRequest, largest: usize) -> Option<usize> {
-        let known = request.seen.as_ref().map_or(0, Bytes::len);
+    pub(in crate::cache) fn reserve_for_claim(&mut self, seen: Option<&Bytes>, largest: usize) -> Option<usize> {
+        let known = seen.map_or(0, Bytes::len);
         if !self.is_limited() || self.try_reserve(known.saturating_add(largest)) {
             return None;
         }
@@ -211,11 +210,8 @@ impl Reservation {
     }
 
     /// [`Reservation::keep_stale`] for a value that came with a claim, unless the request had it.
-    pub(in crate::cache) fn keep_stale_of_claim(&self, stale: StaleValue, request: &ClaimRequest) -> Result<StaleValue, Limit> {
-        if request.seen.as_ref().is_some_and(|seen| seen.as_ptr() == stale.bytes.as_ptr()) {
-            return Ok(stale);
-        }
-        Ok(StaleValue { bytes: self.keep_stale(stale.bytes)?, ..stale })
+    pub(in crate::cache) fn keep_stale_of_claim(&self, stale: Bytes, seen: Option<&Bytes>) -> Result<Bytes, Limit> {
+        if seen.is_some_and(|seen| seen.as_ptr() == stale.as_ptr()) { Ok(stale) } else { self.keep_stale(stale) }
     }
 
     /// Reserves memory for a stale value for as long as its bytes exist: a vacancy keeps them.
@@ -245,18 +241,9 @@ impl Cache {
         !reserved.is_limited() || reserved.try_reserve(self.needed(stored))
     }
 
-    /// Asks for the claim of an entry that was read. For a guest, `Err` stands for an entry that has replaced it and is larger: there may be
-    /// no memory for that.
-    pub(in crate::cache) async fn claim_read(
-        &self,
-        key: &str,
-        request: &ClaimRequest,
-    ) -> Result<Result<ClaimOutcome, usize>, Error> {
-        let store = &self.inner.store;
-        match (&self.inner.read_memory, &request.seen) {
-            (Some(_), Some(seen)) => store.claim_within(key, request, seen.len().max(UNIT)).await,
-            _ => store.claim(key, request).await.map(Ok),
-        }
+    /// The largest entry that a get has memory for, in the place of one that it has read; `None`: any.
+    pub(in crate::cache) fn largest_successor(&self, seen: &[u8]) -> Option<usize> {
+        self.inner.read_memory.as_ref().map(|_| seen.len().max(UNIT))
     }
 
     /// The most memory that an entry and its value can need.

@@ -10,22 +10,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashMap;
-use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::ask::{ClaimReply, Claimant, Expected, Question};
 use super::in_process::ComputeOutcome;
-use super::lease::{Background, ClaimLease, ReleaseOnDrop};
-use crate::cache::Cache;
-use crate::cache::budget::metered_store::MeteredStore;
-use crate::cache::budget::read_memory::{ReadMemory, Reservation};
+use super::lease::ClaimLease;
 use crate::cache::fallbacks::count_poll;
 use crate::cache::faults::is_outage;
-use crate::cache::tags::any_invalidated;
 use crate::clock::after;
-use crate::envelope::{Claim, tags};
 use crate::error::Error;
-use crate::store::{ClaimOutcome, ClaimRenewal, ClaimRequest, Store, Watch};
+use crate::store::{Store, Watch};
 use crate::util::backoff::{back_off, jittered, random};
 use crate::util::lock;
 
@@ -33,7 +28,6 @@ use crate::util::lock;
 #[derive(Debug, Clone, Default)]
 pub(in crate::cache) struct Flights {
     open: Arc<Mutex<OpenFlights>>,
-    background: Background,
 }
 
 /// Flights by the store's keys, each with the number of its waiters.
@@ -79,9 +73,9 @@ pub(in crate::cache) enum FlightOutcome {
     /// The entry has a value.
     Hit(Bytes),
     /// This caller is to compute the value.
-    Claimed(Box<ClaimLease>),
+    Claimed(ClaimLease),
     /// The same, after it has waited for a computation that ended without a value.
-    Retry(Box<ClaimLease>),
+    Retry(ClaimLease),
     /// A computation in this process has a result that the store does not keep.
     Shared(ComputeOutcome),
     /// Another caller is still computing it.
@@ -90,14 +84,15 @@ pub(in crate::cache) enum FlightOutcome {
     TooLarge,
 }
 
-/// What a claim will probably find under its key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(in crate::cache) enum Expected {
-    /// Nothing, as a moment ago. Such a claim is cheaper.
-    Nothing,
-    /// A value, a placeholder, or whatever else.
-    #[default]
-    Anything,
+impl From<ClaimReply> for FlightOutcome {
+    fn from(reply: ClaimReply) -> Self {
+        match reply {
+            ClaimReply::Claimed(lease) => Self::Claimed(lease),
+            ClaimReply::Hit(stored) => Self::Hit(stored),
+            ClaimReply::Busy(_) => Self::Busy,
+            ClaimReply::TooLarge => Self::TooLarge,
+        }
+    }
 }
 
 /// The longest pause between two polls, in case no notification comes: a plain set sends none.
@@ -109,158 +104,7 @@ const POLLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long after the end of a lease to poll, so that it has also ended on the store's clock.
 const LEASE_MARGIN: Duration = Duration::from_millis(2);
 
-/// The store of a cache, and the prefix of its keys.
-#[derive(Clone, Copy)]
-pub(in crate::cache) struct CacheStore<'a> {
-    pub(in crate::cache) store: &'a MeteredStore,
-    pub(in crate::cache) key_prefix: &'a str,
-    /// What the caller can use for entries that arrive; `None`: without a limit.
-    pub(in crate::cache) memory: Option<&'a Arc<ReadMemory>>,
-    /// The most bytes that an entry of this cache can have.
-    pub(in crate::cache) largest_entry: usize,
-}
-
 impl Flights {
-    /// Asks the store for a claim, without waiting for a value. Repeats that only if it finds a value that was invalidated by a
-    /// tag. If the entry is busy, also returns how long the other caller's lease lasts. Memory is reserved for an entry that arrives.
-    pub(in crate::cache) async fn claim(
-        &self,
-        cache: &CacheStore<'_>,
-        key: &str,
-        request: &ClaimRequest,
-        expected: Expected,
-        reserved: &mut Reservation,
-    ) -> Result<(FlightOutcome, Option<Duration>), Error> {
-        let store = cache.store;
-        // Releases the claim if this future is dropped before the reply arrives.
-        let mut release = ReleaseOnDrop::new(store, &self.background, key, request)?;
-        let mut second_request = None;
-        let outcome = loop {
-            let request = second_request.as_ref().unwrap_or(request);
-            let outcome = match reserved.reserve_for_claim(request, cache.largest_entry) {
-                size if expected == Expected::Nothing => {
-                    store.claim_missing(&[key], request, size).await.pop().unwrap_or(Ok(Ok(ClaimOutcome::Absent)))
-                }
-                Some(size) => store.claim_within(key, request, size).await,
-                None => store.claim(key, request).await.map(Ok),
-            };
-            let outcome = match outcome {
-                Ok(Ok(outcome)) => Ok(outcome),
-                Ok(Err(_)) => {
-                    release.disarm();
-                    return Ok((FlightOutcome::TooLarge, None));
-                }
-                Err(error) if second_request.is_none() && release.gives_way_after(&error).await => {
-                    let again = ClaimRequest { claim: Claim::random()?, ..request.clone() };
-                    release = ReleaseOnDrop::new(store, &self.background, key, second_request.insert(again))?;
-                    continue;
-                }
-                Err(error) => Err(error),
-            };
-            if let Ok(ClaimOutcome::Yours { stale: Some(stale) }) = &outcome {
-                release.set_stale(stale);
-            }
-            match outcome {
-                Ok(ClaimOutcome::Hit(bytes)) => match cache.delete_if_invalidated(key, &bytes).await {
-                    Ok(false) => break Ok(ClaimOutcome::Hit(bytes)),
-                    Ok(true) => {}
-                    Err(error) => {
-                        release.disarm();
-                        return Err(error);
-                    }
-                },
-                Ok(ClaimOutcome::Yours { stale: Some(stale) }) if cache.is_invalidated(&stale.bytes).await? => {
-                    // The stale value must not be served during the computation, so a placeholder replaces it.
-                    let renewal = ClaimRenewal { key, claim: request.claim, lease: request.lease, serves: false };
-                    if store.free.prolong(renewal).await? {
-                        break Ok(ClaimOutcome::Yours { stale: None });
-                    }
-                }
-                outcome => break outcome,
-            }
-        };
-        Ok(match outcome {
-            Ok(ClaimOutcome::Hit(bytes)) => {
-                release.disarm();
-                (FlightOutcome::Hit(bytes), None)
-            }
-            Ok(ClaimOutcome::Yours { stale }) => {
-                let stale = stale.map(|stale| reserved.keep_stale_of_claim(stale, request)).transpose()?;
-                (FlightOutcome::Claimed(release.into_lease(stale)), None)
-            }
-            Ok(ClaimOutcome::Busy { lease_left }) => {
-                release.disarm();
-                (FlightOutcome::Busy, Some(lease_left))
-            }
-            Ok(ClaimOutcome::Absent) => {
-                release.disarm();
-                (FlightOutcome::Busy, Some(Duration::ZERO))
-            }
-            Err(error) if error.may_have_happened() => return Err(error),
-            Err(error) => {
-                release.disarm();
-                return Err(error);
-            }
-        })
-    }
-
-    /// Claims entries that were just found missing, with one request. `None` for one that another caller has claimed or set since.
-    pub(in crate::cache) async fn claim_missing(
-        &self,
-        store: &MeteredStore,
-        keys: &[&str],
-        request: &ClaimRequest,
-    ) -> Result<Vec<Result<Option<Box<ClaimLease>>, Error>>, Error> {
-        // They release the claims if this future is dropped before the replies arrive.
-        let releases = keys.iter().map(|key| ReleaseOnDrop::new(store, &self.background, key, request));
-        let mut releases = releases.collect::<Result<Vec<_>, Error>>()?;
-        let mut outcomes = store.claim_missing(keys, request, Some(0)).await;
-        if outcomes.iter().any(Result::is_err) {
-            Box::pin(self.claim_again(store, request, &mut releases, &mut outcomes)).await?;
-        }
-        let lease = |(mut release, outcome): (ReleaseOnDrop, Result<_, Error>)| match outcome {
-            Ok(Ok(ClaimOutcome::Yours { stale: None })) => Ok(Some(release.into_lease(None))),
-            // The value was set and has become stale since the read. The caller reads it again, with its tags.
-            Ok(Ok(ClaimOutcome::Yours { stale: Some(stale) })) => {
-                release.set_stale(&stale);
-                Ok(None)
-            }
-            Err(error) if error.may_have_happened() => Err(error),
-            unclaimed => {
-                release.disarm();
-                unclaimed.map(|_| None)
-            }
-        };
-        Ok(releases.into_iter().zip(outcomes).map(lease).collect())
-    }
-
-    /// Asks with a new claim for the missing entries whose replies were lost.
-    async fn claim_again(
-        &self,
-        store: &MeteredStore,
-        request: &ClaimRequest,
-        releases: &mut [ReleaseOnDrop],
-        outcomes: &mut [Result<Result<ClaimOutcome, usize>, Error>],
-    ) -> Result<(), Error> {
-        let mut checks = Vec::new();
-        for (release, outcome) in releases.iter_mut().zip(outcomes) {
-            checks.push(async move { release.gives_way_after(outcome.as_ref().err()?).await.then_some((release, outcome)) });
-        }
-        let request = ClaimRequest { claim: Claim::random()?, ..request.clone() };
-        let (mut keys, mut open) = (Vec::new(), Vec::new());
-        for (release, outcome) in join_all(checks).await.into_iter().flatten() {
-            *release = ReleaseOnDrop::new(store, &self.background, &release.key, &request)?;
-            keys.push(&*release.key);
-            open.push(outcome);
-        }
-        if !keys.is_empty() {
-            for (answer, outcome) in store.claim_missing(&keys, &request, Some(0)).await.into_iter().zip(open) {
-                *outcome = answer;
-            }
-        }
-        Ok(())
-    }
-
     /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
     pub(in crate::cache) fn listen<'a>(&'a self, key: &'a str) -> FlightListener<'a> {
         let waiter = self.join(key, Expected::Anything);
@@ -271,9 +115,8 @@ impl Flights {
     /// `retries` goes on until the deadline; any other gets the first error, even if another caller's poll caused it.
     pub(in crate::cache) async fn wait(
         &self,
-        cache: &CacheStore<'_>,
+        claimant: Claimant<'_>,
         key: &str,
-        request: ClaimRequest,
         deadline: Instant,
         retries: bool,
         expected: Expected,
@@ -283,12 +126,11 @@ impl Flights {
         let (mut found, last_error) = (flight.found.subscribe(), flight.last_error.subscribe());
         // The reply to an earlier poll may be older than what this caller has read.
         let earlier_polls = flight.polls.load(Ordering::Acquire);
-        let spare_request = request.clone();
         let retry_until = retries.then_some(deadline);
         let (shared, earlier_claims) = (flight.shared.subscribe(), flight.claims_seen.load(Ordering::Acquire));
         let outcome = tokio::select! {
             biased;
-            closed = cache.store.closed() => Err(closed),
+            closed = claimant.cache.inner.store.closed() => Err(closed),
             outcome = next_sent(shared) => Ok(FlightOutcome::Shared(outcome)),
             found = found.wait_for(|(poll, _)| *poll > earlier_polls) => match found {
                 Ok(found) => Ok(FlightOutcome::Hit(found.1.clone())),
@@ -297,14 +139,12 @@ impl Flights {
             },
             error = next_sent(last_error), if !retries => Err(error),
             outcome = async {
-                flight.poll_store(self, cache, key, request, retry_until, &mut *flight.poller.lock().await).await
+                flight.poll_store(claimant, key, retry_until, &mut *flight.poller.lock().await).await
             } => outcome,
             outcome = async {
                 flight.poller_stalled().await;
-                // A claim of its own: one of the two polls can be given up while the other succeeds.
-                let request = ClaimRequest { claim: Claim::random()?, ..spare_request };
                 // Boxed, because few waits need it.
-                Box::pin(flight.poll_store(self, cache, key, request, retry_until, &mut *flight.substitute.lock().await)).await
+                Box::pin(flight.poll_store(claimant, key, retry_until, &mut *flight.substitute.lock().await)).await
             } => outcome,
             () = sleep_until(deadline) => flight.last_error.borrow().clone().map_or(Ok(FlightOutcome::Busy), Err),
         };
@@ -329,15 +169,6 @@ impl Flights {
         }
     }
 
-    /// Waits until all claims in the background are released.
-    pub(in crate::cache) async fn wait_idle(&self) {
-        self.background.wait_idle().await;
-    }
-
-    pub(in crate::cache) fn background(&self) -> &Background {
-        &self.background
-    }
-
     fn join<'a>(&'a self, key: &'a str, expected: Expected) -> FlightWaiter<'a> {
         let mut open = lock(&self.open);
         let (flight, waiters) =
@@ -349,34 +180,6 @@ impl Flights {
     #[cfg(test)]
     pub(in crate::cache) fn len(&self) -> usize {
         lock(&self.open).len()
-    }
-}
-
-impl Cache {
-    pub(in crate::cache) fn cache_store<'a>(&'a self, memory: Option<&'a Arc<ReadMemory>>) -> CacheStore<'a> {
-        let (store, key_prefix) = (&self.inner.store, &self.inner.pipeline.key_prefix);
-        CacheStore { store, key_prefix, memory, largest_entry: self.largest_entry() }
-    }
-
-    /// The request for the claim of a lookup. `seen`: the entry as it was read.
-    pub(in crate::cache) fn claim_request(&self, seen: Option<Bytes>) -> Result<ClaimRequest, Error> {
-        let lease = self.inner.expiry.rules.lease();
-        Ok(ClaimRequest { claim: Claim::random()?, lease, cold: true, early: 0, seen })
-    }
-}
-
-impl CacheStore<'_> {
-    /// Deletes an entry if it was invalidated by a tag, and returns whether it was.
-    async fn delete_if_invalidated(&self, key: &str, stored: &Bytes) -> Result<bool, Error> {
-        let invalidated = self.is_invalidated(stored).await?;
-        if invalidated {
-            self.store.discard(key, stored).await?;
-        }
-        Ok(invalidated)
-    }
-
-    async fn is_invalidated(&self, stored: &[u8]) -> Result<bool, Error> {
-        any_invalidated(self.store, self.key_prefix, &tags(stored)).await
     }
 }
 
@@ -417,49 +220,42 @@ impl Flight {
     /// `retry_until`: until when to go on if the store cannot be reached.
     async fn poll_store(
         &self,
-        flights: &Flights,
-        cache: &CacheStore<'_>,
+        claimant: Claimant<'_>,
         key: &str,
-        mut request: ClaimRequest,
         retry_until: Option<Instant>,
         subscription: &mut Option<Watch>,
     ) -> Result<FlightOutcome, Error> {
-        let (mut failures, mut pause_ended, mut has_polled) = (0, false, false);
+        let (mut failures, mut pause_ended) = (0, false);
         loop {
             let unprompted = std::mem::take(&mut pause_ended);
             let poll = self.polls.fetch_add(1, Ordering::AcqRel) + 1;
             let expected = if poll == 1 { self.expected } else { Expected::Anything };
-            // A request with the former claim may still arrive.
-            if std::mem::replace(&mut has_polled, true) {
-                request.claim = Claim::random()?;
-            }
-            // Dropped before the pause: only an entry that arrives needs memory.
-            let claimed = flights.claim(cache, key, &request, expected, &mut Reservation::of(cache.memory)).await;
+            let claimed = claimant.claim(key, Question { expected, ..Question::default() }).await;
             let next_poll = match claimed {
-                Ok((FlightOutcome::Busy, lease_left)) => {
+                Ok(ClaimReply::Busy(lease_left)) => {
                     failures = 0;
                     self.claims_seen.fetch_add(1, Ordering::AcqRel);
                     // Wakes the other waiters only if there was an error.
                     self.last_error.send_if_modified(|error| error.take().is_some());
                     if subscription.is_none() {
-                        *subscription = subscribe(&cache.store.free, key).await;
+                        *subscription = subscribe(&claimant.cache.inner.store.free, key).await;
                         // Polls again at once, because earlier notifications were missed. Without a subscription, that would not
                         // help.
                         if subscription.is_some() {
                             continue;
                         }
                     }
-                    let lease = lease_left.unwrap_or_default().saturating_add(LEASE_MARGIN);
+                    let lease = lease_left.saturating_add(LEASE_MARGIN);
                     after(Instant::now(), lease.min(jittered(MAX_PAUSE, random())))
                 }
-                Ok((FlightOutcome::Hit(bytes), _)) => {
+                Ok(ClaimReply::Hit(bytes)) => {
                     if unprompted {
                         count_poll(&bytes, subscription.take());
                     }
                     self.found.send_replace((poll, bytes.clone()));
                     return Ok(FlightOutcome::Hit(bytes));
                 }
-                Ok((outcome, _)) => return Ok(outcome),
+                Ok(reply) => return Ok(reply.into()),
                 Err(error) if error.is_transient() => {
                     failures += 1;
                     let next_poll = after(Instant::now(), back_off(failures, random()));

@@ -1,10 +1,12 @@
 //! Claims: which caller computes the value of an entry, how the others wait for it, and how its computation ends.
 
-pub(super) mod delayed_tasks;
+pub(super) mod ask;
 pub(super) mod failure_notice;
 pub(super) mod flights;
 pub(super) mod in_process;
 pub(super) mod lease;
+pub(super) mod owner;
 pub(super) mod pending;
 pub(super) mod recursion;
+mod term;
 pub(super) mod vacancy;

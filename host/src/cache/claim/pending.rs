@@ -10,26 +10,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::lease::ReleaseOnDrop;
+use super::ask::{ClaimReply, Claimant, Expected, Question};
+use super::lease::ClaimLease;
 use crate::cache::Cache;
 use crate::cache::tags::TagPreconditions;
 use crate::clock::{after, millis};
 use crate::envelope::{Claim, EntryHeader, Tag, tags};
 use crate::error::Error;
-use crate::store::{ClaimOutcome, ClaimRequest, WriteCondition};
+use crate::store::WriteCondition;
 use crate::util::lock;
 
 /// A claim that is released if this is dropped: the reader does not know about the claim then, and nobody else would be asked to
 /// compute the value before the claim's lease ends. Without a tokio runtime to release it in, it does end that way.
 pub(in crate::cache) struct ClaimGuard {
-    key: String,
-    claim: Claim,
-    requested_at: Instant,
-    /// The tags of the stale value.
-    tags: Vec<Tag>,
-    /// How much longer the store keeps the stale value, which the claim does not change; `None`: until it is deleted.
-    kept: Option<Duration>,
-    release: Option<ReleaseOnDrop>,
+    lease: ClaimLease,
+    pending: PendingClaim,
 }
 
 /// The answer to the claim of a get.
@@ -46,61 +41,31 @@ pub(in crate::cache) enum Refresh {
 impl Cache {
     /// Claims an entry that is due, `early` milliseconds before its expiry.
     pub(in crate::cache) async fn claim_refresh(&self, key: &str, stale: Bytes, early: u64) -> Result<Refresh, Error> {
-        self.request_refresh(key, stale, early, true).await
-    }
-
-    async fn request_refresh(&self, key: &str, stale: Bytes, early: u64, is_first: bool) -> Result<Refresh, Error> {
-        let (claim, lease, requested_at) = (Claim::random()?, self.inner.expiry.rules.lease(), Instant::now());
-        let request = ClaimRequest { claim, lease, cold: false, early, seen: Some(stale.clone()) };
-        let mut release = ReleaseOnDrop::new(&self.inner.store, self.inner.ongoing.flights.background(), key, &request).ok();
-        let unclaimed = match self.claim_read(key, &request).await {
-            Ok(Ok(ClaimOutcome::Yours { stale: claimed })) => {
-                if let (Some(release), Some(claimed)) = (&mut release, &claimed) {
-                    release.set_stale(claimed);
-                }
+        let question =
+            Question { expected: Expected::DueValue, seen: Some(&stale), early, largest: self.largest_successor(&stale) };
+        Ok(match Claimant::of(self).ask_one(key, question).await? {
+            ClaimReply::Claimed(mut lease) => {
                 self.inner.metrics.claim();
-                let (tags, kept) = claimed.map_or_else(|| (tags(&stale), None), |claimed| (tags(&claimed.bytes), claimed.kept));
-                return Ok(Refresh::Claimed(Box::new(ClaimGuard {
-                    key: key.to_owned(),
-                    claim,
-                    requested_at,
-                    tags,
-                    kept,
-                    release,
-                })));
+                let (tags, kept) =
+                    lease.stale.take().map_or_else(|| (tags(&stale), None), |stale| (tags(&stale.bytes), stale.kept));
+                let (memory, claimed_at) = (self.inner.expiry.rules.memory(), lease.requested_at);
+                // The store measured `kept` after the request was sent, so the entry does not expire before this.
+                let may_expire_at = after(claimed_at, kept.map_or(memory, |kept| kept.min(memory)));
+                let pending = PendingClaim { claim: lease.claim, claimed_at, may_expire_at, tags };
+                Refresh::Claimed(Box::new(ClaimGuard { lease, pending }))
             }
-            // The claim may have been made, and is released by the drop.
-            Err(error) if error.may_have_happened() => {
-                return match release {
-                    Some(release) if is_first && release.gives_way_after(&error).await => {
-                        Box::pin(self.request_refresh(key, stale, early, false)).await
-                    }
-                    _ => Err(error),
-                };
-            }
-            unclaimed => unclaimed,
-        };
-        release.into_iter().for_each(ReleaseOnDrop::disarm);
-        Ok(match unclaimed? {
-            Ok(ClaimOutcome::Hit(now)) if EntryHeader::identity(&now) == EntryHeader::identity(&stale) => Refresh::Served(now),
+            ClaimReply::Hit(now) if EntryHeader::identity(&now) == EntryHeader::identity(&stale) => Refresh::Served(now),
             // The entry was replaced since it was read, and a tag may have invalidated its successor.
-            Ok(ClaimOutcome::Hit(now)) => self.validate(key, Some(now)).await?.map_or(Refresh::Gone, Refresh::Served),
-            Ok(_) => Refresh::Gone,
-            Err(_) => Refresh::TooLarge,
+            ClaimReply::Hit(now) => self.validate(key, Some(now)).await?.map_or(Refresh::Gone, Refresh::Served),
+            ClaimReply::Busy(_) => Refresh::Gone,
+            ClaimReply::TooLarge => Refresh::TooLarge,
         })
     }
 
     /// Records a claim after its reader has got the result: the reader's next set answers it.
-    pub(in crate::cache) fn accept_claim(&self, guard: ClaimGuard) {
-        let ClaimGuard { key, claim, requested_at, tags, kept, release } = guard;
-        let memory = self.inner.expiry.rules.memory();
-        // The store measured `kept` after the request was sent, so the entry does not expire before this.
-        let may_expire_at = after(requested_at, kept.map_or(memory, |kept| kept.min(memory)));
-        let claim = PendingClaim { claim, claimed_at: requested_at, may_expire_at, tags };
-        self.inner.pending_claims.insert(&key, claim);
-        if let Some(release) = release {
-            release.disarm();
-        }
+    pub(in crate::cache) fn accept_claim(&self, ClaimGuard { lease, pending }: ClaimGuard) {
+        self.inner.pending_claims.insert(&lease.key, pending);
+        lease.end();
     }
 
     /// Forgets the claims of this handle, as its drop would. The set of a later run is no answer to them.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +10,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::delayed_tasks::DelayedTask;
 use super::failure_notice::{NOTICE_TIME, notice};
 use super::in_process::{ComputeOutcome, ComputePermit};
 use super::lease::ClaimLease;
@@ -18,13 +18,13 @@ use crate::cache::faults::is_outage;
 use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
 use crate::cache::pipeline::check_cbor;
-use crate::cache::tags::{HeldTags, TAG_LEASE, TagPreconditions};
+use crate::cache::tags::{TAG_LEASE, TagPreconditions};
 use crate::cache::write::WritePlan;
 use crate::clock::Millis;
 use crate::envelope::{Digests, Envelope, PayloadKind, Tag, has_no_value, tags};
 use crate::error::{Error, Invalid};
 use crate::names::check_tags;
-use crate::store::{ClaimRenewal, Entry, FillRequest, WriteCondition};
+use crate::store::{Entry, FillRequest, WriteCondition};
 
 mod fill_many;
 
@@ -39,9 +39,8 @@ mod fill_many;
 pub struct Vacancy {
     pub(in crate::cache) cache: Cache,
     /// The claim in the store; `None` if the store was unavailable.
-    lease: Option<Box<ClaimLease>>,
+    lease: Option<ClaimLease>,
     preconditions: Box<TagPreconditions>,
-    _tag_renewal: Option<Arc<DelayedTask>>,
     /// The exclusive right to compute the value in this process.
     pub(in crate::cache) permit: ComputePermit,
 }
@@ -51,17 +50,19 @@ const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
     /// A vacancy whose tags were read after the claim was made.
-    pub(in crate::cache) fn new(cache: Cache, lease: Box<ClaimLease>, HeldTags { mut known, renewal }: HeldTags) -> Self {
+    pub(in crate::cache) fn new(cache: Cache, lease: ClaimLease, known: &[Tag]) -> Self {
+        let (mut known, now) = (known.to_vec(), Instant::now());
+        lease.keep(&cache, now);
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
-        let preconditions = Box::new(TagPreconditions { began: Some(Instant::now()), known });
-        let permit = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.release.key));
-        Self { _tag_renewal: renewal, cache, lease: Some(lease), preconditions, permit }
+        let preconditions = Box::new(TagPreconditions { began: Some(now), known });
+        let permit = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key));
+        Self { cache, lease: Some(lease), preconditions, permit }
     }
 
     /// A vacancy that the store does not know about, because it is unavailable.
     pub(in crate::cache) fn without_claim(cache: Cache, permit: ComputePermit) -> Self {
-        Self { cache, lease: None, preconditions: Box::default(), _tag_renewal: None, permit }
+        Self { cache, lease: None, preconditions: Box::default(), permit }
     }
 
     #[cfg(feature = "component")]
@@ -138,7 +139,7 @@ impl Vacancy {
     }
 
     async fn fill_with_tags(&self, value: Bytes, expire: Option<Duration>, tags: &[String]) -> Result<bool, Error> {
-        if self.lease.as_deref().is_some_and(ClaimLease::is_answered) {
+        if self.lease.as_ref().is_some_and(ClaimLease::has_ended) {
             return Ok(false);
         }
         match self.cache.inner.expiry.lifetime(expire) {
@@ -148,7 +149,7 @@ impl Vacancy {
     }
 
     async fn fill_for(&self, value: Bytes, lifetime: EntryLifetime, tags: &[String]) -> Result<bool, Error> {
-        let Some(lease) = self.lease.as_deref() else {
+        let Some(lease) = self.lease.as_ref() else {
             // Without a claim, nobody knows whether the entry has changed since, so the value must not replace it.
             self.share_value(&value).await?;
             return Ok(false);
@@ -182,18 +183,16 @@ impl Vacancy {
     pub(crate) fn not_shared(&self, error: &Error) {
         self.cache.count_not_stored(error);
         self.permit.finish(ComputeOutcome::Unshareable);
-        if self.lease.as_deref().is_some_and(|lease| !lease.is_answered()) {
+        if self.lease.as_ref().is_some_and(|lease| !lease.has_ended()) {
             self.cache.inner.ongoing.flights.share(self.permit.key(), ComputeOutcome::Unshareable);
         }
     }
 
     /// Whether the entry still has the claim, and no tag was invalidated during the computation.
     async fn is_current(&self, tags: &[String]) -> Result<bool, Error> {
-        let Some(ClaimLease { release, .. }) = self.lease.as_deref() else { return Ok(false) };
-        let renewal =
-            ClaimRenewal { key: &release.key, claim: release.claim, lease: release.lease, serves: release.serves_stale() };
-        Ok(self.cache.tags_if_unchanged(&release.store, tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
-            && self.cache.inner.store.free.prolong(renewal).await?)
+        let Some(lease) = &self.lease else { return Ok(false) };
+        Ok(self.cache.tags_if_unchanged(&lease.store, tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
+            && self.cache.inner.store.free.prolong(lease.renewal(lease.serves_stale())).await?)
     }
 
     async fn share_with_waiters(&self, value: &Bytes) -> Result<(), Error> {
@@ -239,9 +238,8 @@ impl Vacancy {
         lifetime: EntryLifetime,
         tags: Arc<[Tag]>,
     ) -> Result<FillRequest, Error> {
-        let release = &lease.release;
-        let plan = WritePlan { condition: WriteCondition::Claimed(release.claim), took: release.took(), tags };
-        let request = self.cache.encode(String::from(&*release.key), value, lifetime, plan).await?;
+        let plan = WritePlan { condition: WriteCondition::Claimed(lease.claim), took: lease.took(), tags };
+        let request = self.cache.encode(String::from(&*lease.key), value, lifetime, plan).await?;
         self.cache.count_entries(std::iter::once(&request.entry))?;
         Ok(request)
     }
@@ -252,13 +250,15 @@ impl Vacancy {
         metrics.filled(is_stored);
         if is_stored {
             metrics.written(1, bytes);
+        } else {
+            self.cache.count_if_expired(lease, "its value is not stored");
         }
-        lease.set_answered();
+        lease.end();
     }
 
     /// Releases the claim, because a tag was invalidated. The next caller computes the value from the present data.
     async fn discard_value(&self, lease: &ClaimLease) -> Result<bool, Error> {
-        self.cache.inner.store.free.abandon(lease.release.request(None)).await?;
+        lease.abandon(None).await?;
         self.filled(lease, false, 0);
         Ok(false)
     }
@@ -298,28 +298,28 @@ impl Vacancy {
     /// of the error.
     pub(in crate::cache) async fn report_failure(&self, why: &str) -> Result<(bool, Option<Bytes>), Error> {
         let (is_current, stale) = self.record_as_tuned(why).await?;
-        let Some(lease) = self.lease.as_deref().filter(|_| self.cache.inner.expiry.rules.serves_stale_on_error()) else {
+        let Some(lease) = self.lease.as_ref().filter(|_| self.cache.inner.expiry.rules.serves_stale_on_error()) else {
             return Ok((is_current, None));
         };
         let stored = if is_current { stale.cloned() } else { self.current_entry(lease).await? };
         let Some(stored) = stored else { return Ok((is_current, None)) };
-        Ok((is_current, Some(self.cache.inner.pipeline.decode(&lease.release.key, stored).await?)))
+        Ok((is_current, Some(self.cache.inner.pipeline.decode(&lease.key, stored).await?)))
     }
 
     /// Whether the store has its claim, and no stale value.
     pub(in crate::cache) fn is_placeholder(&self) -> bool {
-        self.lease.as_deref().is_some_and(|lease| !lease.has_stale())
+        self.lease.as_ref().is_some_and(|lease| lease.stale.is_none())
     }
 
-    /// See [`ClaimLease::renew_until`].
-    pub(in crate::cache) fn renew_until(&self, end: Instant) -> Option<DelayedTask> {
-        Some(self.lease.as_deref()?.renew_until(end))
+    /// Renews the claim only while its runtime shows that it runs: see [`ClaimOwner::keep_fills`](super::owner::ClaimOwner::keep_fills).
+    pub(in crate::cache) fn set_pending(&self) {
+        self.lease.iter().for_each(|lease| lease.is_pending.store(true, Ordering::Release));
     }
 
     /// Passes the duty to the next caller, as a drop does.
     pub(in crate::cache) fn hand_on(&self) {
-        if let Some(lease) = self.lease.as_deref() {
-            lease.give_up();
+        if let Some(lease) = self.lease.as_ref() {
+            lease.release();
         }
         self.permit.give_up();
     }
@@ -332,7 +332,7 @@ impl Vacancy {
         } else {
             self.fail_waiters(why).await;
         }
-        let lease = self.lease.as_deref().filter(|lease| !lease.is_answered());
+        let lease = self.lease.as_ref().filter(|lease| !lease.has_ended());
         let Some((lease, retry_after)) = lease.zip(rules.retry_after()) else { return Ok((true, None)) };
         let (tenant, cache) = (self.cache.tenant(), self.cache.name());
         let stale = match self.stale_entry().await {
@@ -369,7 +369,7 @@ impl Vacancy {
         let retry_after = Millis::new("expire", expire)?;
         let retry_after = pinned.filter(|pinned| pinned.duration() < expire).unwrap_or(retry_after);
         self.share_failure(why);
-        let Some(lease) = self.lease.as_deref().filter(|lease| !lease.is_answered()) else { return Ok(false) };
+        let Some(lease) = self.lease.as_ref().filter(|lease| !lease.has_ended()) else { return Ok(false) };
         let has_stale = self.stale_entry().await?.is_some();
         self.record_failure(lease, why, retry_after, has_stale).await
     }
@@ -380,20 +380,20 @@ impl Vacancy {
             return;
         }
         self.share_failure(why);
-        let Some(lease) = self.lease.as_deref().filter(|lease| !lease.is_answered()) else { return };
+        let Some(lease) = self.lease.as_ref().filter(|lease| !lease.has_ended()) else { return };
         // Nobody waits while there is a stale value.
-        if lease.stale.is_some() && lease.release.serves_stale() {
+        if lease.serves_stale() {
             return;
         }
-        let envelope = notice(self.cache.inner.store.now(), lease.release.took());
+        let envelope = notice(self.cache.inner.store.now(), lease.took());
         let stored = async { self.store_failure(lease, envelope, why, Millis::new("expire", NOTICE_TIME)?).await };
         match stored.await {
             // The claim was void, so the others wait for another computation.
             Ok(false) => return,
-            Ok(true) => lease.set_answered(),
+            Ok(true) => lease.end(),
             Err(error) => tracing::debug!(cache = self.cache.name(), %error, "other processes do not learn of a failure"),
         }
-        self.cache.inner.ongoing.flights.share(&lease.release.key, ComputeOutcome::Failed(truncate(why).to_owned()));
+        self.cache.inner.ongoing.flights.share(&lease.key, ComputeOutcome::Failed(truncate(why).to_owned()));
     }
 
     /// Gives the failure to the callers in this process that wait for the value while the store is unavailable.
@@ -404,14 +404,14 @@ impl Vacancy {
     /// Has the store refuse claims of the entry for a while. Meanwhile it serves the stale value if there is one, or else the
     /// text.
     async fn record_failure(&self, lease: &ClaimLease, why: &str, retry_after: Millis, has_stale: bool) -> Result<bool, Error> {
-        let (store, release) = (&self.cache.inner.store, &lease.release);
+        let store = &self.cache.inner.store;
         let recorded = if has_stale {
-            store.free.abandon(release.request(Some(retry_after))).await?
+            lease.abandon(Some(retry_after)).await?
         } else {
             let envelope = Envelope { holds: PayloadKind::Failure, created: store.now(), ..Envelope::default() };
             self.store_failure(lease, envelope, why, retry_after).await?
         };
-        lease.set_answered();
+        lease.end();
         Ok(recorded)
     }
 
@@ -421,11 +421,11 @@ impl Vacancy {
         let Some(tags) = cache.tags_if_unchanged(&payer, &cache.tags, Some(kept), &self.preconditions).await? else {
             return self.discard_value(lease).await;
         };
-        let key = String::from(&*lease.release.key);
+        let key = String::from(&*lease.key);
         let entry =
             Entry { bytes: cache.inner.pipeline.seal(&key, envelope, Digests::default(), &tags, truncate(why).as_bytes())?, key };
         self.cache.count_entries(std::iter::once(&entry))?;
-        let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.release.claim), due: None, kept: Some(kept) };
+        let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.claim), due: None, kept: Some(kept) };
         let is_stored = self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))?;
         if !is_stored {
             lease.release_if_voided().await;
@@ -435,17 +435,17 @@ impl Vacancy {
 
     /// The entry as other callers get it now, after another claim or value has replaced this claim.
     async fn current_entry(&self, lease: &ClaimLease) -> Result<Option<Bytes>, Error> {
-        let key = &lease.release.key;
+        let key = &lease.key;
         let stored = self.cache.inner.store.get(key).await?.filter(|stored| !has_no_value(stored));
         self.cache.validate(key, stored).await
     }
 
     /// The store's key of the entry, and the stale value as it is stored, if it can still be served.
     pub(in crate::cache) async fn stale_entry(&self) -> Result<Option<(&str, &Bytes)>, Error> {
-        let Some(ClaimLease { release, stale, .. }) = self.lease.as_deref() else { return Ok(None) };
-        let Some(stale) = stale.as_ref().filter(|_| release.serves_stale()) else { return Ok(None) };
+        let Some(lease) = &self.lease else { return Ok(None) };
+        let Some(stale) = lease.stale.as_ref().filter(|_| lease.serves_stale()) else { return Ok(None) };
         let invalidated = self.cache.is_invalidated(&stale.bytes).await?;
-        Ok((!invalidated).then_some((&*release.key, &stale.bytes)))
+        Ok((!invalidated).then_some((&*lease.key, &stale.bytes)))
     }
 }
 

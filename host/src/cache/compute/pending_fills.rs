@@ -17,7 +17,6 @@ use tokio::time::{Instant, timeout_at};
 use tracing::Instrument as _;
 
 use crate::account::Account;
-use crate::cache::claim::delayed_tasks::DelayedTask;
 use crate::cache::{Cache, Vacancy};
 use crate::clock::after;
 use crate::util::lock;
@@ -55,7 +54,6 @@ pub(super) struct PendingFill {
     bytes: usize,
     end: Arc<FillEnd>,
     runtime: Handle,
-    _renewals: Vec<DelayedTask>,
 }
 
 impl PendingFills {
@@ -104,6 +102,7 @@ impl PendingFill {
         let keys: Vec<_> = values.clone().map(|(vacancy, _)| vacancy.permit.shared_key()).collect();
         let (bytes, runtime) = (values.clone().map(|(_, value)| value.len()).sum(), Handle::try_current().ok()?);
         let end = Arc::new(FillEnd { reached: SetOnce::new(), deadline: after(Instant::now(), MAX_WAIT) });
+        cache.inner.ongoing.claims.keep_fills(runtime.id(), end.deadline);
         let fills = &cache.inner.ongoing.fills;
         let mut listed = lock(&fills.listed);
         let has_room = listed.by_key.len() + keys.len() <= MAX_VALUES && bytes <= MAX_BYTES - listed.bytes;
@@ -115,8 +114,8 @@ impl PendingFill {
         fills.count.store(listed.by_key.len(), Ordering::Release);
         drop(listed);
         // Renewals have their own thread. They would keep other processes waiting for a task that never runs.
-        let renewals = values.filter_map(|(vacancy, _)| vacancy.renew_until(end.deadline)).collect();
-        Some(Self { cache: cache.clone(), keys, bytes, end, runtime, _renewals: renewals })
+        values.for_each(|(vacancy, _)| vacancy.set_pending());
+        Some(Self { cache: cache.clone(), keys, bytes, end, runtime })
     }
 
     /// Runs the fill on a task, for which `wait_idle` and the removal of the tenant wait.
@@ -126,7 +125,7 @@ impl PendingFill {
         // The caller's next request or response is sent first, so that the value is compressed while that travels.
         let fill = inner.store.charged(fill);
         let task = yield_now().then(|()| fill).map(|()| drop(held));
-        inner.ongoing.flights.background().spawn(task.in_current_span(), &runtime);
+        inner.ongoing.claims.spawn(task.in_current_span(), &runtime);
     }
 }
 

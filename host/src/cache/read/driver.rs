@@ -17,7 +17,8 @@ use super::fetch::{Fetch, Fetched};
 use super::long_wait::EntryWaiter;
 use super::rules::{Action, End, Event, Progress, Purpose, Rules};
 use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
-use crate::cache::claim::flights::{Expected, FlightOutcome};
+use crate::cache::claim::ask::{ClaimReply, Claimant, Expected, Question};
+use crate::cache::claim::flights::FlightOutcome;
 use crate::cache::claim::in_process::{ComputeOutcome, ComputePermit, RunningComputation};
 use crate::cache::claim::lease::ClaimLease;
 use crate::cache::claim::pending::{ClaimGuard, Refresh};
@@ -31,7 +32,6 @@ use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{MAX_TIME, Wait, after};
 use crate::envelope::{EntryHeader, PayloadKind};
 use crate::error::{Error, limited};
-use crate::store::ClaimRequest;
 use crate::telemetry::fallback::Fallback;
 use crate::telemetry::long_wait::watch;
 use crate::util::backoff::random;
@@ -83,6 +83,8 @@ struct Call<'a, 'n> {
     window: usize,
     /// How many entries were missing, and are claimed.
     misses: usize,
+    /// See [`Claimant::was_late`].
+    was_late: bool,
 }
 
 struct Entry<'a> {
@@ -104,7 +106,7 @@ enum Held {
     /// The caller has the value.
     Delivered,
     Guard(Box<ClaimGuard>),
-    Lease(Box<ClaimLease>),
+    Lease(ClaimLease),
     Vacancy(Vacancy),
     Running(RunningComputation),
 }
@@ -330,6 +332,7 @@ impl<'a, 'n> Call<'a, 'n> {
             keeps_memory: false,
             window,
             misses: 0,
+            was_late: false,
         }
     }
 
@@ -405,7 +408,7 @@ impl<'a, 'n> Call<'a, 'n> {
     /// Reports an event of the entry at this position.
     fn report(&mut self, position: usize, event: Event, held: Held) {
         let (Some(entry), Some(key)) = (self.entries.get_mut(position), self.keys.get(position)) else { return };
-        if matches!(&held, Held::Lease(lease) if !lease.has_stale()) && !entry.progress.was_unreadable() {
+        if matches!(&held, Held::Lease(lease) if lease.stale.is_none()) && !entry.progress.was_unreadable() {
             self.misses += 1;
         }
         entry.held = held;
@@ -416,6 +419,10 @@ impl<'a, 'n> Call<'a, 'n> {
     fn at(&self, position: usize) -> Option<(&'n str, &'a str, &Action)> {
         let entry = self.entries.get(position)?;
         Some((entry.name, self.keys.get(position)?, entry.progress.action()))
+    }
+
+    fn claimant(&self) -> Claimant<'a> {
+        Claimant { cache: self.cache, memory: self.memory, was_late: self.was_late }
     }
 
     fn take_held(&mut self, position: usize) -> Held {
@@ -634,18 +641,21 @@ impl<'a, 'n> Call<'a, 'n> {
                 // Its key gets a vacancy earlier in the list.
                 Action::ClaimUnread | Action::ClaimMissing => self.report(position, Event::Busy, Held::Nothing),
                 Action::Claim { .. } | Action::Replace(_) | Action::RemoveNotice(_) => {
-                    let (cache, purpose, memory, action) = (self.cache, self.rules.purpose, self.memory, action.clone());
-                    others.push(async move { (position, cache.change_entry(key, action, purpose, memory).await) });
+                    let (claimant, purpose, action) = (self.claimant(), self.rules.purpose, action.clone());
+                    others.push(async move { (position, claimant.change_entry(key, action, purpose).await) });
                 }
                 _ => {}
             }
         }
         let keys: Vec<_> = missing.iter().map(|(_, key)| *key).collect();
-        let (leases, others) = join(self.cache.claim_missing(&keys), join_all(others)).await;
-        for ((position, _), lease) in missing.into_iter().zip(leases) {
-            match lease {
-                Ok(Some(lease)) => self.report(position, Event::Claimed, Held::Lease(lease)),
-                Ok(None) => self.report(position, Event::Busy, Held::Nothing),
+        let (replies, others) = join(self.claimant().claim_missing(&keys), join_all(others)).await;
+        for ((position, _), reply) in missing.into_iter().zip(replies) {
+            match reply {
+                // A value that was set and has become stale since the read is read again, with its tags.
+                Ok(ClaimReply::Claimed(lease)) if lease.stale.is_none() => {
+                    self.report(position, Event::Claimed, Held::Lease(lease))
+                }
+                Ok(_) => self.report(position, Event::Busy, Held::Nothing),
                 Err(error) => self.report(position, Event::Failed(error), Held::Nothing),
             }
         }
@@ -661,16 +671,22 @@ impl<'a, 'n> Call<'a, 'n> {
 
     /// Makes vacancies of the claims. Their tags are read once for all, and after the claims were made.
     async fn begin(&mut self) {
-        let (cache, tags) = (self.cache, self.cache.hold_tags().await);
+        let (cache, tags, mut releases) = (self.cache, self.cache.hold_tags().await, Vec::new());
         for position in 0..self.entries.len() {
             let Some((_, key, Action::Begin)) = self.at(position) else { continue };
             if let Some(near) = self.near {
                 near.insert(key, None, None);
             }
-            cache.inner.metrics.claim();
             match (self.take_held(position), &tags) {
+                // Nothing is computed yet, so a new claim saves the value.
+                (Held::Lease(lease), _) if !self.was_late && lease.is_running_out() => {
+                    cache.count_if_expired(&lease, "its caller asks again");
+                    releases.push(async move { drop(lease.abandon(None).await) });
+                    self.report(position, Event::Changed, Held::Nothing);
+                    continue;
+                }
                 (Held::Lease(lease), Ok(tags)) => {
-                    let mut vacancy = Vacancy::new(cache.clone(), lease, tags.clone());
+                    let mut vacancy = Vacancy::new(cache.clone(), lease, tags);
                     vacancy.permit.is_retry = self.rules.is_retry;
                     self.report(position, Event::Ready, Held::Vacancy(vacancy));
                 }
@@ -678,7 +694,9 @@ impl<'a, 'n> Call<'a, 'n> {
                 // Impossible: each claim of a lookup comes with its lease.
                 (_, Ok(_)) => self.report(position, Event::Failed(cache.no_value("its claim is lost".to_owned())), Held::Nothing),
             }
+            cache.inner.metrics.claim();
         }
+        self.was_late |= !join_all(releases).await.is_empty();
     }
 
     /// Performs the actions that need neither the store nor a wait.
@@ -757,10 +775,10 @@ impl<'a, 'n> Call<'a, 'n> {
         for (position, key) in self.keys.iter().enumerate().filter(|(position, _)| *position != chosen) {
             listeners.push((position, flights.listen(key)));
         }
-        let store = cache.cache_store(self.memory);
+        let claimant = self.claimant();
         let waited = async {
             let until = deadline.unwrap_or_else(|| after(began, MAX_TIME));
-            let wait = pin!(flights.wait(&store, key, cache.claim_request(None)?, until, deadline.is_some(), expected));
+            let wait = pin!(flights.wait(claimant, key, until, deadline.is_some(), expected));
             watch(EntryWaiter::in_flight(cache, name), began, wait).await
         };
         match waited.await {
@@ -806,40 +824,31 @@ impl<'a, 'n> Call<'a, 'n> {
     }
 }
 
-impl Cache {
-    /// Claims entries that are probably missing. `None` for one that another caller has claimed or set.
-    async fn claim_missing(&self, keys: &[&str]) -> Vec<Result<Option<Box<ClaimLease>>, Error>> {
-        let claim = |keys| async move {
-            let leases =
-                async { self.inner.ongoing.flights.claim_missing(&self.inner.store, keys, &self.claim_request(None)?).await };
-            leases.await.unwrap_or_else(|error| keys.iter().map(|_| Err(error.clone())).collect())
-        };
+impl Claimant<'_> {
+    /// Claims entries that are probably missing.
+    async fn claim_missing(self, keys: &[&str]) -> Vec<Result<ClaimReply, Error>> {
+        let claim = |keys| self.ask(keys, Question { expected: Expected::Nothing, largest: Some(0), ..Question::default() });
         match keys.len() {
             0 => return Vec::new(),
             1..=CHUNK_CLAIMS => return claim(keys).await,
             _ => {}
         }
-        let (mut requests, mut leases) = (OrderedFutures::default(), Vec::with_capacity(keys.len()));
+        let (mut requests, mut replies) = (OrderedFutures::default(), Vec::with_capacity(keys.len()));
         for keys in keys.chunks(CHUNK_CLAIMS) {
             requests.send(claim(keys)).await;
         }
         while let Some(more) = requests.next().await {
-            leases.extend(more);
+            replies.extend(more);
         }
-        leases
+        replies
     }
 
     /// Performs an action that changes one entry.
-    async fn change_entry(
-        &self,
-        key: &str,
-        action: Action,
-        purpose: Purpose,
-        memory: Option<&Arc<ReadMemory>>,
-    ) -> Result<(Event, Held), Error> {
+    async fn change_entry(self, key: &str, action: Action, purpose: Purpose) -> Result<(Event, Held), Error> {
+        let Self { cache, memory, .. } = self;
         Ok(match action {
             Action::Claim { stale: Some(stale), early } if purpose == Purpose::Get => {
-                match self.claim_refresh(key, stale, early).await? {
+                match cache.claim_refresh(key, stale, early).await? {
                     Refresh::Claimed(guard) => (Event::Claimed, Held::Guard(guard)),
                     Refresh::Served(stored) => (Event::Served(stored), Held::Nothing),
                     Refresh::Gone => (Event::Busy, Held::Nothing),
@@ -847,15 +856,12 @@ impl Cache {
                 }
             }
             Action::Claim { stale, early } => {
-                let mut reserved = Reservation::of(memory);
                 let expected = if stale.is_some() { Expected::Anything } else { Expected::Nothing };
-                let seen = stale.clone().map(|stale| reserved.keep_stale(stale)).transpose()?;
-                let request = ClaimRequest { early, ..self.claim_request(seen)? };
+                let seen = stale.clone().map(|stale| Reservation::of(memory).keep_stale(stale)).transpose()?;
                 let is_stale = |stored: &[u8]| {
                     stale.as_deref().is_some_and(|stale| EntryHeader::identity(stale) == EntryHeader::identity(stored))
                 };
-                match self.inner.ongoing.flights.claim(&self.cache_store(memory), key, &request, expected, &mut reserved).await?.0
-                {
+                match self.claim(key, Question { expected, seen: seen.as_ref(), early, largest: None }).await?.into() {
                     // The call has memory only for the entry that it has read.
                     FlightOutcome::Hit(stored) if memory.is_some() && is_found_by_read(&stored) && !is_stale(&stored) => {
                         (Event::Changed, Held::Nothing)
@@ -868,7 +874,7 @@ impl Cache {
                 None => (Event::Changed, Held::Nothing),
             },
             Action::RemoveNotice(notice) => {
-                self.remove_notice(key, notice).await?;
+                cache.remove_notice(key, notice).await?;
                 (Event::Missing, Held::Nothing)
             }
             _ => (Event::Changed, Held::Nothing),

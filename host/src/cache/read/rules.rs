@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 
+use crate::cache::claim::ask::Expected;
 use crate::cache::claim::failure_notice::is_notice;
-use crate::cache::claim::flights::Expected;
 use crate::cache::claim::in_process::ComputeOutcome;
 use crate::cache::faults::{is_full, is_mistake, is_outage, is_refusal};
 use crate::cache::freshness::{Freshness, freshness_at};
@@ -88,7 +88,7 @@ pub(super) enum Action {
     Decode(Bytes),
     /// Put a claim in the place of this entry.
     Replace(Bytes),
-    /// Make a vacancy of the claim.
+    /// Make a vacancy of the claim, unless the claim has expired.
     Begin,
     /// Wait for the value or the claim, unless the call has something else to return.
     Wait(Expected),
@@ -195,7 +195,7 @@ impl Progress {
             (A::Claim { stale: Some(stale), .. }, E::Changed) if !is_lookup => A::Decode(stale),
             (A::ClaimMissing | A::Claim { .. }, E::Busy) => rules.while_busy(),
             // A store that refuses claims can still have hits, so the error of an unread claim is left to the read.
-            (A::ClaimUnread, E::Busy | E::Failed(_)) | (A::Claim { .. } | A::Replace(_), E::Changed) => A::Read,
+            (A::ClaimUnread, E::Busy | E::Failed(_)) | (A::Claim { .. } | A::Replace(_) | A::Begin, E::Changed) => A::Read,
             // The wait has ended before its deadline, so the next error of the store may begin another.
             (A::Wait(_), E::Changed) => {
                 self.has_retried = false;

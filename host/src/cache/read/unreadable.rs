@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::cache::Cache;
-use crate::cache::claim::lease::{ClaimLease, ReleaseOnDrop};
+use crate::cache::claim::ask::{ClaimReply, Claimant, Expected, Question};
+use crate::cache::claim::lease::ClaimLease;
 use crate::clock::{MAX_TIME, Millis};
-use crate::envelope::{EntryHeader, EntryOrigin, Envelope, StageId};
+use crate::envelope::{Claim, EntryHeader, EntryOrigin, Envelope, StageId};
 use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
 use crate::store::Entry;
 
@@ -41,30 +42,32 @@ impl Cache {
         })
     }
 
-    /// Puts a placeholder in the place of an entry that is still exactly as it was read. `None` if it has changed, or if another
-    /// caller computes its value: the entry is then to be looked up again.
-    pub(super) async fn claim_unreadable(&self, key: &str, stored: Bytes) -> Result<Option<Box<ClaimLease>>, Error> {
-        let (store, request) = (&self.inner.store, self.claim_request(None)?);
-        let replace = async |claim, lease| {
-            let placeholder = Entry { key: key.to_owned(), bytes: Envelope::vacant(claim).seal(&[])? };
-            store.replace(&placeholder, Some(&stored), Some(lease)).await
-        };
+    /// Puts a placeholder in the place of an entry that is still exactly as it was read, and returns whether it did.
+    pub(in crate::cache) async fn put_placeholder(
+        &self,
+        key: &str,
+        seen: Option<&Bytes>,
+        claim: Claim,
+        lease: Millis,
+    ) -> Result<bool, Error> {
+        let placeholder = Entry { key: key.to_owned(), bytes: Envelope::vacant(claim).seal(&[])? };
+        self.inner.store.replace(&placeholder, seen, Some(lease)).await
+    }
+}
+
+impl Claimant<'_> {
+    /// `None` if the entry has changed, or if another caller computes its value: the entry is then to be looked up again.
+    pub(super) async fn claim_unreadable(self, key: &str, stored: Bytes) -> Result<Option<ClaimLease>, Error> {
+        let (store, seen) = (&self.cache.inner.store, Some(&stored));
         // A refresh in progress keeps its claim and its lease, so that it stays the only computation.
         let longest = || if Envelope::open(key, stored.clone()).is_ok() { MAX_TIME } else { LONGEST_DOUBTFUL_LEASE };
         if let Some(EntryHeader { claim: Some(claim), expires: Some(lease_end), .. }) =
             EntryHeader::read(&stored).filter(EntryHeader::is_leased)
             && let Ok(left) = Millis::new("lease", Duration::from_millis(lease_end.saturating_sub(store.now())).min(longest()))
         {
-            return replace(claim, left).await.map(|_| None);
+            return self.cache.put_placeholder(key, seen, claim, left).await.map(|_| None);
         }
-        let release = ReleaseOnDrop::new(store, self.inner.ongoing.flights.background(), key, &request)?;
-        match replace(request.claim, request.lease).await {
-            Ok(true) => Ok(Some(release.into_lease(None))),
-            Err(error) if error.may_have_happened() => Err(error),
-            unchanged => {
-                release.disarm();
-                unchanged.map(|_| None)
-            }
-        }
+        let reply = self.ask_one(key, Question { expected: Expected::Unreadable, seen, ..Question::default() }).await?;
+        Ok(if let ClaimReply::Claimed(lease) = reply { Some(lease) } else { None })
     }
 }

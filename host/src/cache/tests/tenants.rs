@@ -11,6 +11,7 @@ use crate::account::TenantQuotas;
 use crate::error::TenantClosed;
 use crate::stage::{MaybeReady, Serializer};
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
+use crate::store::{Claim, ClaimRequest, Millis};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_hours(1);
@@ -97,7 +98,7 @@ async fn tenant_requests_take_turns_except_in_an_outage() {
     assert!(reads(10).await.iter().all(Result::is_ok));
     assert_eq!(began.elapsed().as_secs(), 10);
     store.fail(Op::Claim, Fault::RequestLost, 1);
-    let request = cache.claim_request(None).unwrap();
+    let request = ClaimRequest { claim: Claim::random().unwrap(), lease: Millis::seconds(10), cold: true, early: 0, seen: None };
     let (_, failed, _) = tokio::join!(reads(1), cache.inner.store.claim("other", &request), reads(10));
     assert!(failed.is_err());
     assert_eq!(began.elapsed().as_secs(), 12);

@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::Span;
 
 use super::loss::{LossReport, RenewalFailures};
-use super::schedule::ScheduleEntry;
 use super::{Lease, LeaseAction};
 use crate::clock::{Millis, after};
 use crate::error::{Error, Invalid, LossReason, NotHeld, Unavailable, UnavailableReason};
@@ -27,6 +26,7 @@ use crate::names::LockKeys;
 use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, Renewal, Route, Store, Token};
 use crate::telemetry::fallback::Fallback;
+use crate::util::schedule::ScheduleEntry;
 
 /// How late the notification of a grant may arrive at most.
 const LATE_GRANT: Duration = Duration::from_secs(10);

@@ -14,7 +14,6 @@ use crate::store::LeaseStatus;
 
 pub(super) mod held;
 pub(super) mod loss;
-mod schedule;
 pub(super) mod watchdog;
 
 /// A lease as its holder knows it.

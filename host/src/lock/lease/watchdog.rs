@@ -18,7 +18,6 @@ use tracing::Instrument;
 
 use super::Lease;
 use super::held::HeldState;
-use super::schedule::{Schedule, ScheduleEntry};
 use crate::clock::Millis;
 use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::lock::quorum::RenewalWaiter;
@@ -26,6 +25,7 @@ use crate::lock::{Shared, metrics};
 use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, Route, Store};
 use crate::util::migrating_task::{self, MigratingTask};
+use crate::util::schedule::{Schedule, ScheduleEntry};
 
 /// The guards to renew.
 #[derive(Debug)]

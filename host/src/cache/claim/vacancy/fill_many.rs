@@ -77,8 +77,8 @@ impl Cache {
     ) {
         let mut claimed = Vec::with_capacity(fills.len());
         for ((vacancy, value), result) in fills.iter().zip(results) {
-            match vacancy.lease.as_deref() {
-                Some(lease) if lease.is_answered() => {}
+            match vacancy.lease.as_ref() {
+                Some(lease) if lease.has_ended() => {}
                 Some(lease) => match vacancy.share_with_waiters(value).await {
                     Ok(()) => claimed.push(Fill { vacancy, lease, value, result }),
                     Err(error) => *result = Err(error),

@@ -19,6 +19,7 @@ use super::connection::request_error::RequestError;
 use super::connection::{Connection, Examiner, OpenConnection, Opened, Path, PushHandler};
 use super::metrics;
 use super::sentinel::Sentinels;
+use crate::store::sending::in_queue;
 use crate::telemetry::fallback::Fallback;
 
 mod probes;
@@ -252,7 +253,7 @@ impl Server {
             .boxed()
         };
         // Boxed, because nearly all calls do not need it.
-        let turn = Box::pin(backlog.turn(requests, barrier)).await;
+        let turn = in_queue(Box::pin(backlog.turn(requests, barrier))).await;
         (turn, if self.is_down() { arrived } else { Instant::now() })
     }
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// Items in the order in which they are due.
 #[derive(Debug)]
-pub(super) struct Schedule<T> {
+pub(crate) struct Schedule<T> {
     items: BTreeMap<ScheduleEntry, T>,
     next: u64,
     epoch: Instant,
@@ -15,46 +15,46 @@ pub(super) struct Schedule<T> {
 
 /// Identifies an item, to remove it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ScheduleEntry {
+pub(crate) struct ScheduleEntry {
     due: Instant,
     number: u64,
 }
 
 impl ScheduleEntry {
-    pub(super) const fn due(self) -> Instant {
+    pub(crate) const fn due(self) -> Instant {
         self.due
     }
 }
 
 impl<T> Schedule<T> {
-    pub(super) fn new(epoch: Instant) -> Self {
+    pub(crate) fn new(epoch: Instant) -> Self {
         Self { items: BTreeMap::new(), next: 0, epoch }
     }
 
     /// Adds an item that is due at `due`, or up to `slack` later, so that many items become due at once.
-    pub(super) fn add(&mut self, due: Instant, slack: Duration, item: T) -> ScheduleEntry {
+    pub(crate) fn add(&mut self, due: Instant, slack: Duration, item: T) -> ScheduleEntry {
         let entry = ScheduleEntry { due: self.round_up(due, slack), number: self.next };
         self.next += 1;
         self.items.insert(entry, item);
         entry
     }
 
-    pub(super) fn remove(&mut self, entry: ScheduleEntry) -> Option<T> {
+    pub(crate) fn remove(&mut self, entry: ScheduleEntry) -> Option<T> {
         self.items.remove(&entry)
     }
 
     /// When the first item is due.
-    pub(super) fn first_due(&self) -> Option<Instant> {
+    pub(crate) fn first_due(&self) -> Option<Instant> {
         self.items.first_key_value().map(|(entry, _)| entry.due)
     }
 
     /// All items, the first that is due first.
-    pub(super) fn items(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn items(&self) -> impl Iterator<Item = &T> {
         self.items.values()
     }
 
     /// Removes and returns what is due.
-    pub(super) fn take_due(&mut self, now: Instant) -> Vec<T> {
+    pub(crate) fn take_due(&mut self, now: Instant) -> Vec<T> {
         let later = self.items.split_off(&ScheduleEntry { due: now, number: u64::MAX });
         std::mem::replace(&mut self.items, later).into_values().collect()
     }

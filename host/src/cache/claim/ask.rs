@@ -1,0 +1,202 @@
+//! Asks the store for claims. Every claim of a cache begins in [`Claimant::ask`].
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::lease::ClaimLease;
+use crate::cache::Cache;
+use crate::cache::budget::read_memory::{ReadMemory, Reservation};
+use crate::envelope::Claim;
+use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
+use crate::store::sending::when_sent;
+use crate::store::{ClaimOutcome, ClaimRequest};
+
+/// A call that asks for claims.
+#[derive(Clone, Copy)]
+pub(in crate::cache) struct Claimant<'a> {
+    pub(in crate::cache) cache: &'a Cache,
+    /// What the call can use for entries that arrive; `None`: without a limit.
+    pub(in crate::cache) memory: Option<&'a Arc<ReadMemory>>,
+    /// Whether the call has come too late for a claim before. That proves that somebody polls it.
+    pub(in crate::cache) was_late: bool,
+}
+
+/// How entries are claimed.
+#[derive(Clone, Copy, Default)]
+pub(in crate::cache) struct Question<'a> {
+    pub(in crate::cache) expected: Expected,
+    /// The entry as it was read.
+    pub(in crate::cache) seen: Option<&'a Bytes>,
+    /// How many milliseconds before its expiry the entry is due.
+    pub(in crate::cache) early: u64,
+    /// The size of the largest entry that the reply may have; `None`: any.
+    pub(in crate::cache) largest: Option<usize>,
+}
+
+/// What a claim will probably find under its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(in crate::cache) enum Expected {
+    /// Nothing, as a moment ago. Such a claim is cheaper.
+    Nothing,
+    /// A value, a placeholder, or whatever else.
+    #[default]
+    Anything,
+    /// The value that a get has seen. Its caller may never set a new one, so the claim has no placeholder and no renewals.
+    DueValue,
+    /// Exactly the unreadable bytes that were seen. A placeholder replaces them.
+    Unreadable,
+}
+
+pub(in crate::cache) enum ClaimReply {
+    /// The caller is to compute the value.
+    Claimed(ClaimLease),
+    /// The entry has a value.
+    Hit(Bytes),
+    /// There is no value, and another caller's lease lasts for this long.
+    Busy(Duration),
+    /// The entry has a value for which the caller has no memory now.
+    TooLarge,
+}
+
+/// For how long a claim is renewed for a caller that [was late](Claimant::was_late), until that caller has its vacancy.
+const LONG_PATIENCE: Duration = Duration::from_mins(10);
+
+impl<'a> Claimant<'a> {
+    pub(in crate::cache) fn of(cache: &'a Cache) -> Self {
+        Self { cache, memory: None, was_late: false }
+    }
+
+    /// Claims entries, and asks once more for those whose replies were lost. Dropping this releases the claims.
+    pub(in crate::cache) async fn ask(self, keys: &[&str], question: Question<'_>) -> Vec<Result<ClaimReply, Error>> {
+        let (mut replies, lost) = self.request(keys, question).await;
+        if !lost.is_empty() {
+            // Boxed, because few claims need it.
+            Box::pin(self.ask_again(lost, question, &mut replies)).await;
+        }
+        replies
+    }
+
+    pub(in crate::cache) async fn ask_one(self, key: &str, question: Question<'_>) -> Result<ClaimReply, Error> {
+        self.ask(&[key], question).await.pop().unwrap_or(Ok(ClaimReply::Busy(Duration::ZERO)))
+    }
+
+    /// Claims the entry of a lookup, which gets no value that a tag has invalidated. Memory is reserved for an entry that arrives.
+    pub(in crate::cache) async fn claim(self, key: &str, question: Question<'_>) -> Result<ClaimReply, Error> {
+        let (cache, mut reserved) = (self.cache, Reservation::of(self.memory));
+        loop {
+            let largest = reserved.reserve_for_claim(question.seen, cache.largest_entry());
+            let mut lease = match self.ask_one(key, Question { largest, ..question }).await? {
+                ClaimReply::Claimed(lease) => lease,
+                ClaimReply::Hit(stored) if cache.is_invalidated(&stored).await? => {
+                    cache.inner.store.discard(key, &stored).await?;
+                    continue;
+                }
+                reply => return Ok(reply),
+            };
+            if let Some(mut stale) = lease.stale.take() {
+                if !cache.is_invalidated(&stale.bytes).await? {
+                    stale.bytes = reserved.keep_stale_of_claim(stale.bytes, question.seen)?;
+                    lease.stale = Some(stale);
+                } else if !lease.store.free.prolong(lease.renewal(false)).await? {
+                    lease.end();
+                    continue;
+                }
+            }
+            return Ok(ClaimReply::Claimed(lease));
+        }
+    }
+
+    /// A lost request can still arrive, even after a deletion, so no value may be computed under its claim. That claim is released
+    /// first, because it would make the entry look busy.
+    async fn ask_again(self, lost: Vec<(usize, ClaimLease)>, question: Question<'_>, replies: &mut [Result<ClaimReply, Error>]) {
+        let releases: Vec<_> = lost
+            .into_iter()
+            .map(|(position, lease)| async move { lease.abandon(None).await.ok().map(|_| (position, Arc::clone(&lease.key))) })
+            .collect();
+        let released: Vec<_> = join_all(releases).await.into_iter().flatten().collect();
+        let keys: Vec<_> = released.iter().map(|(_, key)| &**key).collect();
+        if keys.is_empty() {
+            return;
+        }
+        for (reply, (position, _)) in self.request(&keys, question).await.0.into_iter().zip(&released) {
+            if let Some(place) = replies.get_mut(*position) {
+                *place = reply;
+            }
+        }
+    }
+
+    /// One request with a new claim. Also returns the claims whose connection broke, with their positions.
+    async fn request(self, keys: &[&str], question: Question<'_>) -> (Vec<Result<ClaimReply, Error>>, Vec<(usize, ClaimLease)>) {
+        let (inner, mut lost) = (&self.cache.inner, Vec::new());
+        let request = match self.new_request(question) {
+            Ok(request) => request,
+            Err(error) => return (keys.iter().map(|_| Err(error.clone())).collect(), lost),
+        };
+        let may_be_stale = question.expected == Expected::Anything;
+        let leases: Vec<_> =
+            keys.iter().map(|key| ClaimLease::new(&inner.ongoing.claims, &inner.store, key, &request, may_be_stale)).collect();
+        // Three renewals, so the claim of a caller that nobody polls ends after two leases.
+        let patience = if self.was_late { LONG_PATIENCE } else { request.lease.duration() / 6 * 7 };
+        let renew = |lease: &ClaimLease| {
+            if request.cold {
+                lease.renew_for(patience, Instant::now());
+            }
+        };
+        let outcomes = when_sent(pin!(self.send(keys, question, &request)), || leases.iter().for_each(renew)).await;
+        let replies = outcomes.into_iter().zip(leases).enumerate().map(|(position, (outcome, mut lease))| {
+            let unclaimed = match outcome {
+                Ok(Ok(ClaimOutcome::Yours { stale })) => {
+                    self.cache.warn_if_late(lease.read_reply(stale));
+                    renew(&lease);
+                    return Ok(ClaimReply::Claimed(lease));
+                }
+                Ok(Ok(ClaimOutcome::Hit(stored))) => Ok(ClaimReply::Hit(stored)),
+                Ok(Ok(ClaimOutcome::Busy { lease_left })) => Ok(ClaimReply::Busy(lease_left)),
+                Ok(Ok(ClaimOutcome::Absent)) => Ok(ClaimReply::Busy(Duration::ZERO)),
+                Ok(Err(_)) => Ok(ClaimReply::TooLarge),
+                Err(error @ Error::Unavailable(Unavailable { why: UnavailableReason::Disconnected(_), .. })) => {
+                    lost.push((position, lease));
+                    return Err(error);
+                }
+                Err(error) if error.may_have_happened() => return Err(error),
+                Err(error) => Err(error),
+            };
+            lease.end();
+            unclaimed
+        });
+        (replies.collect(), lost)
+    }
+
+    fn new_request(self, Question { expected, seen, early, .. }: Question<'_>) -> Result<ClaimRequest, Error> {
+        let (lease, cold) = (self.cache.inner.expiry.rules.lease(), expected != Expected::DueValue);
+        if cold && Handle::try_current().is_err() {
+            return Err(Invalid::NoRuntime.into());
+        }
+        Ok(ClaimRequest { claim: Claim::random()?, lease, cold, early, seen: seen.cloned() })
+    }
+
+    async fn send(
+        self,
+        keys: &[&str],
+        question: Question<'_>,
+        request: &ClaimRequest,
+    ) -> Vec<Result<Result<ClaimOutcome, usize>, Error>> {
+        let store = &self.cache.inner.store;
+        vec![match (keys, question.expected, question.largest) {
+            ([key], Expected::Unreadable, _) => {
+                let replaced = self.cache.put_placeholder(key, question.seen, request.claim, request.lease).await;
+                replaced
+                    .map(|is_replaced| Ok(if is_replaced { ClaimOutcome::Yours { stale: None } } else { ClaimOutcome::Absent }))
+            }
+            ([key], Expected::Anything | Expected::DueValue, Some(size)) => store.claim_within(key, request, size).await,
+            ([key], Expected::Anything | Expected::DueValue, None) => store.claim(key, request).await.map(Ok),
+            (_, _, size) => return store.claim_missing(keys, request, size).await,
+        }]
+    }
+}

@@ -1,0 +1,132 @@
+//! Claims of callers that run late, or never again.
+
+use std::pin::{Pin, pin};
+
+use futures_util::future::poll_immediate;
+use tokio::time::{Instant, advance, sleep, timeout};
+
+use super::*;
+use crate::envelope::EntryHeader;
+use crate::store::unreliable::{Fate, Fault, Op, Request, UnreliableStore};
+use crate::telemetry::test_log::TestLog;
+use crate::telemetry::test_recorder::TestRecorder;
+
+const SECOND: Duration = Duration::from_secs(1);
+const KEY: &str = "cache:pages:a";
+
+/// The cache in a process of its own.
+fn open(store: &Arc<UnreliableStore>) -> Cache {
+    let herd = Herd { herd_timeout: 12 * SECOND, extend_timeout: 10 * SECOND };
+    Caches::new(store.clone()).cache("pages").herd(herd).open().unwrap()
+}
+
+async fn is_claimed(store: &UnreliableStore) -> bool {
+    store.inner.get(KEY).await.unwrap().and_then(|stored| EntryHeader::read(&stored)?.claim).is_some()
+}
+
+/// Polls a call until the store has its claim.
+async fn send_claim(store: &UnreliableStore, mut call: Pin<&mut impl Future>) {
+    while !is_claimed(store).await {
+        assert!(poll_immediate(call.as_mut()).await.is_none());
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_caller_stores_its_value_however_it_has_claimed() {
+    for (way, seconds) in ["missing", "batch", "stale", "unreadable"].into_iter().flat_map(|way| [(way, 0), (way, 600)]) {
+        let (store, log) = (Arc::new(UnreliableStore::slow()), TestLog::install());
+        let cache = open(&store);
+        match way {
+            "stale" => cache.set("a", &0, Some(SECOND)).await.unwrap(),
+            "unreadable" => cache.set("a", "text", None).await.unwrap(),
+            _ => {}
+        }
+        sleep(SECOND).await;
+        let mut call = pin!(async {
+            match way {
+                "batch" => cache.get_or_insert_many_with(["a", "b"], |keys| async move { vec![1; keys.len()] }).await.unwrap()[0],
+                _ => cache.get_or_insert_with("a", || async { 1 }).await.unwrap(),
+            }
+        });
+        send_claim(&store, call.as_mut()).await;
+        sleep(15 * SECOND).await;
+        assert!(is_claimed(&store).await, "{way}");
+        assert_eq!(open(&store).get::<u8>("a").await, Ok(None), "{way}: a renewal does not make a stale value last longer");
+        sleep(seconds * SECOND).await;
+        assert_eq!((call.await, cache.get("a").await), (1, Ok(Some(1))), "{way} after {seconds} s");
+        let lines = log.take("claim");
+        assert!(!lines.is_empty() && lines.iter().all(|line| line.contains("this process is late")), "{way}: {lines:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_caller_keeps_its_second_claim_for_longer() {
+    let store = Arc::new(UnreliableStore::slow());
+    let cache = open(&store);
+    let mut call = pin!(cache.get_or_insert_with("a", || async { 1 }));
+    for is_kept in [false, true] {
+        send_claim(&store, call.as_mut()).await;
+        sleep(300 * SECOND).await;
+        assert_eq!(is_claimed(&store).await, is_kept);
+    }
+    assert_eq!((call.await, cache.get("a").await), (Ok(1), Ok(Some(1))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn claim_ends_if_its_caller_is_never_polled_again() {
+    let late_tags = |number, request| if number < 3 && request == Request::Write { Fate::Late(SECOND) } else { Fate::Done };
+    for store in [UnreliableStore::slow(), UnreliableStore::new(late_tags)].map(Arc::new) {
+        let cache = open(&store).with_tags(["all"]).unwrap();
+        let mut call = pin!(cache.get_or_insert_with("a", || async { 1 }));
+        send_claim(&store, call.as_mut()).await;
+        assert_eq!(timeout(21 * SECOND, cache.get_or_insert_with("a", || async { 2 })).await, Ok(Ok(2)));
+        assert_eq!(call.await, Ok(2), "it does not compute without its claim");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_claim_is_counted_with_its_cause() {
+    for cause in ["this process is late", "switched it off", "deleted"] {
+        let (recorder, log) = (TestRecorder::of("bellwether_"), TestLog::install());
+        let _installed = ::metrics::set_default_local_recorder(&recorder);
+        let store = Arc::new(UnreliableStore::default());
+        let Ok(Found::<u8>::Vacant(vacancy)) = open(&store).lookup("a", Duration::ZERO).await else { panic!("it is missing") };
+        match cause {
+            "deleted" => drop(open(&store).delete("a").await),
+            "switched it off" => store.go(true),
+            _ => advance(20 * SECOND).await,
+        }
+        sleep(20 * SECOND).await;
+        store.go(false);
+        assert_eq!(vacancy.fill(&1, None).await, Ok(false));
+        let (lines, expected) = (log.take("has expired"), usize::from(cause != "deleted"));
+        assert!(lines.len() == expected && lines.iter().all(|line| line.contains(cause)), "{cause}: {lines:?}");
+        assert_eq!(fallbacks::count(&recorder, "expired_claim"), expected as u64);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_pending_fill_keeps_its_claim_while_its_runtime_computes_others() {
+    let store = Arc::new(UnreliableStore::default());
+    let settings = CacheSettings::default().fill_in_background(true);
+    let cache = Caches::new(store.clone()).with_defaults(settings).unwrap().cache("pages").open().unwrap();
+    store.fail(Op::Fill, Fault::Hangs, 1);
+    for key in ["a", "b", "c", "d", "e"] {
+        cache.get_or_insert_with(key, || async { 1 }).await.unwrap();
+        sleep(12 * SECOND).await;
+    }
+    assert!(is_claimed(&store).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_of_an_increment_gives_up_if_its_leader_stands_still() {
+    let (store, began) = (Arc::new(UnreliableStore::default()), Instant::now());
+    let cache = open(&store);
+    store.fail(Op::Swap, Fault::Hangs, 1);
+    let turn = contract::revise(&cache, "a", None).await.unwrap();
+    let add = || timeout(60 * SECOND, cache.increment("a", 1, Some(SECOND)));
+    let follower = async { (add().await, began.elapsed()) };
+    let (_, (followed, time), ()) = tokio::join!(biased; add(), follower, async { drop(turn) });
+    assert!(followed.unwrap().unwrap_err().may_have_happened() && time < 15 * SECOND, "{time:?}");
+}
