@@ -25,7 +25,7 @@ use crate::store::{INVALIDATION_RETENTION, TagRequest, TagVersion};
 pub(super) const TAG_LEASE: Millis = Millis::seconds(60);
 
 /// Which tags must not have been invalidated for a computed value to be stored.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct TagPreconditions {
     /// When the computation began; `None` if that is not known. Earlier invalidations are then ignored.
     pub(super) began: Option<Instant>,
@@ -48,6 +48,13 @@ pub(super) struct TagSnapshot {
 pub(super) struct TagStates<'t> {
     positions: HashMap<&'t str, usize>,
     states: Vec<Option<Bytes>>,
+}
+
+/// The tags with which computed values are to be set, and the others that were known when the computations began.
+pub(super) struct TagCheck<'t> {
+    names: &'t [String],
+    pub(super) snapshot: TagSnapshot,
+    others: TagStates<'t>,
 }
 
 impl Cache {
@@ -148,7 +155,7 @@ impl Cache {
             return Ok(stored);
         }
         let tagged: Vec<_> = stored.iter().map(|stored| stored.as_deref().map(tags).unwrap_or_default()).collect();
-        let states = self.tag_states(tagged.iter().flatten()).await?;
+        let states = self.tag_states(&self.inner.store, tagged.iter().flatten()).await?;
         if states.is_empty() {
             return Ok(stored);
         }
@@ -169,20 +176,25 @@ impl Cache {
 
     /// Whether one of these tags has another generation by now.
     pub(super) async fn any_invalidated(&self, tags: &[Tag]) -> Result<bool, Error> {
-        any_invalidated(&self.inner.store, &self.inner.pipeline.key_prefix, tags).await
+        let states = self.tag_states(&self.inner.store, tags).await?;
+        Ok(!tags.iter().all(|tag| states.is_current(tag)))
     }
 
     /// Reads the present generations of these tags, each once.
-    pub(super) async fn tag_states<'t>(&self, tags: impl IntoIterator<Item = &'t Tag>) -> Result<TagStates<'t>, Error> {
-        self.tag_states_at(&self.inner.store, tags).await
-    }
-
-    pub(super) async fn tag_states_at<'t>(
+    async fn tag_states<'t>(
         &self,
         store: &MeteredStore,
         tags: impl IntoIterator<Item = &'t Tag>,
     ) -> Result<TagStates<'t>, Error> {
-        tag_states(store, &self.inner.pipeline.key_prefix, tags).await
+        let (mut positions, mut keys) = (HashMap::new(), Vec::new());
+        for tag in tags {
+            positions.entry(tag.name.as_str()).or_insert_with(|| {
+                keys.push(tag_key(&self.inner.pipeline.key_prefix, &tag.name));
+                keys.len() - 1
+            });
+        }
+        let states = if keys.is_empty() { Vec::new() } else { store.get_many(&keys).await? };
+        Ok(TagStates { positions, states })
     }
 
     /// Reads the state of these tags, for values that are kept for this long. A tag without a generation gets one.
@@ -190,12 +202,7 @@ impl Cache {
         self.tag_snapshot_at(&self.inner.store, names, kept).await
     }
 
-    pub(super) async fn tag_snapshot_at(
-        &self,
-        store: &MeteredStore,
-        names: &[String],
-        kept: Option<Millis>,
-    ) -> Result<TagSnapshot, Error> {
+    async fn tag_snapshot_at(&self, store: &MeteredStore, names: &[String], kept: Option<Millis>) -> Result<TagSnapshot, Error> {
         let versions = if names.is_empty() {
             Vec::new()
         } else {
@@ -241,7 +248,6 @@ impl Cache {
     /// value's computation began.
     pub(super) async fn tags_if_unchanged(
         &self,
-        store: &MeteredStore,
         names: &[String],
         kept: Option<Millis>,
         preconditions: &TagPreconditions,
@@ -249,10 +255,28 @@ impl Cache {
         if names.is_empty() && preconditions.known.is_empty() {
             return Ok(Some(Arc::default()));
         }
-        let others: Vec<_> = preconditions.tags_except(names).cloned().collect();
-        let invalidated = any_invalidated(store, &self.inner.pipeline.key_prefix, &others);
-        let (snapshot, invalidated) = try_join(self.tag_snapshot_at(store, names, kept), invalidated).await?;
-        Ok((!invalidated && snapshot.satisfies(preconditions)).then_some(snapshot.tags))
+        let others = preconditions.tags_except(names).collect();
+        let check = self.tag_check(&self.inner.store, names, kept, others).await?;
+        Ok(check.allows(preconditions).then_some(check.snapshot.tags))
+    }
+
+    /// Reads the tags with these `names`, for values that are kept for this long, and the `others` at the same time.
+    pub(super) async fn tag_check<'t>(
+        &self,
+        store: &MeteredStore,
+        names: &'t [String],
+        kept: Option<Millis>,
+        others: Vec<&'t Tag>,
+    ) -> Result<TagCheck<'t>, Error> {
+        let (snapshot, others) = try_join(self.tag_snapshot_at(store, names, kept), self.tag_states(store, others)).await?;
+        Ok(TagCheck { names, snapshot, others })
+    }
+}
+
+impl TagCheck<'_> {
+    /// Whether no tag was invalidated during the computation.
+    pub(super) fn allows(&self, preconditions: &TagPreconditions) -> bool {
+        self.snapshot.satisfies(preconditions) && preconditions.tags_except(self.names).all(|tag| self.others.is_current(tag))
     }
 }
 
@@ -299,28 +323,6 @@ fn is_unchanged(version: TagVersion, known: Option<Generation>, began: Option<Du
 /// Whether a tag still has the generation that an entry records.
 fn is_current(tag: &Tag, state: Option<&[u8]>) -> bool {
     state.is_some_and(|state| TagState::read(state).generation == Some(tag.generation))
-}
-
-/// Whether one of these tags has another generation by now, in the cache with this key prefix.
-pub(super) async fn any_invalidated(store: &MeteredStore, key_prefix: &str, tags: &[Tag]) -> Result<bool, Error> {
-    let states = tag_states(store, key_prefix, tags).await?;
-    Ok(!tags.iter().all(|tag| states.is_current(tag)))
-}
-
-async fn tag_states<'t>(
-    store: &MeteredStore,
-    key_prefix: &str,
-    tags: impl IntoIterator<Item = &'t Tag>,
-) -> Result<TagStates<'t>, Error> {
-    let (mut positions, mut keys) = (HashMap::new(), Vec::new());
-    for tag in tags {
-        positions.entry(tag.name.as_str()).or_insert_with(|| {
-            keys.push(tag_key(key_prefix, &tag.name));
-            keys.len() - 1
-        });
-    }
-    let states = if keys.is_empty() { Vec::new() } else { store.get_many(&keys).await? };
-    Ok(TagStates { positions, states })
 }
 
 /// Deletes an invalidated entry, so that its next reader does not have to check its tags.

@@ -15,7 +15,7 @@ use crate::account::Account;
 use crate::cache::Cache;
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::tags::TAG_LEASE;
-use crate::clock::{Millis, after, millis};
+use crate::clock::{Millis, after};
 use crate::envelope::Claim;
 use crate::error::Error;
 use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Ttl};
@@ -131,23 +131,6 @@ impl ClaimLease {
     pub(super) fn limit_stale(&self, time: Duration) {
         let end = self.stale.as_ref().map(|_| after(Instant::now(), time));
         self.change(|term| term.stale_until = term.stale_until.into_iter().chain(end).min());
-    }
-
-    /// For how many milliseconds the value has been computed.
-    pub(super) fn took(&self) -> u32 {
-        u32::try_from(millis(self.requested_at.elapsed())).unwrap_or(u32::MAX)
-    }
-
-    /// The store for an answer.
-    pub(super) fn payer(&self) -> MeteredStore {
-        if self.is_prepaid.swap(false, Ordering::Relaxed) { self.store.prepaid() } else { self.store.clone() }
-    }
-
-    /// Follows an answer that the store has refused. An update of the stale value leaves the claim in the entry.
-    pub(super) async fn release_if_voided(&self) {
-        if self.stale.is_some() && self.abandon(None).await.is_err() {
-            self.release();
-        }
     }
 
     /// Whether it was answered or released.

@@ -1,5 +1,6 @@
 //! Claims: which caller computes the value of an entry, how the others wait for it, and how its computation ends.
 
+pub(super) mod answer;
 pub(super) mod ask;
 pub(super) mod failure_notice;
 pub(super) mod flights;

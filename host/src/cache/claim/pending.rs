@@ -14,8 +14,8 @@ use super::ask::{ClaimReply, Claimant, Expected, Question};
 use super::lease::ClaimLease;
 use crate::cache::Cache;
 use crate::cache::tags::TagPreconditions;
-use crate::clock::{after, millis};
-use crate::envelope::{Claim, EntryHeader, Tag, tags};
+use crate::clock::after;
+use crate::envelope::{Claim, EntryHeader, tags};
 use crate::error::Error;
 use crate::store::WriteCondition;
 use crate::util::lock;
@@ -51,7 +51,8 @@ impl Cache {
                 let (memory, claimed_at) = (self.inner.expiry.rules.memory(), lease.requested_at);
                 // The store measured `kept` after the request was sent, so the entry does not expire before this.
                 let may_expire_at = after(claimed_at, kept.map_or(memory, |kept| kept.min(memory)));
-                let pending = PendingClaim { claim: lease.claim, claimed_at, may_expire_at, tags };
+                let preconditions = TagPreconditions { began: Some(claimed_at), known: tags };
+                let pending = PendingClaim { claim: lease.claim, may_expire_at, preconditions };
                 Refresh::Claimed(Box::new(ClaimGuard { lease, pending }))
             }
             ClaimReply::Hit(now) if EntryHeader::identity(&now) == EntryHeader::identity(&stale) => Refresh::Served(now),
@@ -87,11 +88,10 @@ pub(in crate::cache) struct PendingClaims {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cache) struct PendingClaim {
     pub(in crate::cache) claim: Claim,
-    pub(in crate::cache) claimed_at: Instant,
     /// From when on the stale value may have expired in the store. Before this, a missing entry was deleted on purpose.
     pub(in crate::cache) may_expire_at: Instant,
-    /// The tags of the stale value.
-    pub(in crate::cache) tags: Vec<Tag>,
+    /// When it was claimed, and the tags of the stale value.
+    pub(super) preconditions: TagPreconditions,
 }
 
 #[derive(Debug, Default)]
@@ -159,17 +159,6 @@ impl PendingClaim {
     pub(in crate::cache) fn write_condition(&self, now: Instant) -> WriteCondition {
         if now < self.may_expire_at { WriteCondition::Claimed(self.claim) } else { WriteCondition::ClaimedOrNothing(self.claim) }
     }
-
-    /// For how many milliseconds the value has been computed.
-    pub(in crate::cache) fn took(&self, now: Instant) -> u32 {
-        u32::try_from(millis(now.saturating_duration_since(self.claimed_at))).unwrap_or(u32::MAX)
-    }
-}
-
-impl From<&PendingClaim> for TagPreconditions {
-    fn from(claim: &PendingClaim) -> Self {
-        Self { began: Some(claim.claimed_at), known: claim.tags.clone() }
-    }
 }
 
 #[cfg(test)]
@@ -181,17 +170,21 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn claim(now: Instant) -> PendingClaim {
-        PendingClaim { claim: Claim::random().unwrap(), claimed_at: now, may_expire_at: now + 2 * SECOND, tags: Vec::new() }
+        PendingClaim {
+            claim: Claim::random().unwrap(),
+            may_expire_at: now + 2 * SECOND,
+            preconditions: TagPreconditions::default(),
+        }
     }
 
-    #[test]
-    fn pending_claim_is_answered_once() {
+    #[tokio::test(start_paused = true)]
+    async fn pending_claim_is_answered_once() {
         let (claims, now) = (PendingClaims::new(0), Instant::now());
         let claim = claim(now);
         claims.insert("a", claim.clone());
         assert_eq!(claims.get("b", now), None);
         let pending = claims.get("a", now).unwrap();
-        assert_eq!((pending.took(now + SECOND), pending), (1000, claim.clone()));
+        assert_eq!((super::super::answer::millis_since(now - SECOND), pending), (1000, claim.clone()));
         claims.remove("a", Claim::random().unwrap());
         assert_eq!(claims.get("a", now), Some(claim.clone()), "that was the answer to another claim");
         claims.remove("a", claim.claim);

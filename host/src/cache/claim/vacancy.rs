@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use super::answer::{Answer, AnswerOptions, AnsweredClaim, Payload, millis_since};
 use super::failure_notice::{NOTICE_TIME, notice};
 use super::in_process::{ComputeOutcome, ComputePermit};
 use super::lease::ClaimLease;
@@ -19,14 +21,10 @@ use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
 use crate::cache::pipeline::check_cbor;
 use crate::cache::tags::{TAG_LEASE, TagPreconditions};
-use crate::cache::write::WritePlan;
 use crate::clock::Millis;
-use crate::envelope::{Digests, Envelope, PayloadKind, Tag, has_no_value, tags};
+use crate::envelope::{Envelope, PayloadKind, Tag, has_no_value, tags};
 use crate::error::{Error, Invalid};
 use crate::names::check_tags;
-use crate::store::{Entry, FillRequest, WriteCondition};
-
-mod fill_many;
 
 /// The duty to compute one entry, which one caller among all processes has at a time. It lasts until it is filled, failed or
 /// dropped; after a drop, another caller is asked to compute the value. If its process dies, that happens when the claim's lease
@@ -94,7 +92,7 @@ impl Vacancy {
     /// As [`Vacancy::fill`].
     #[doc(hidden)]
     pub async fn fill_cbor(&self, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
-        self.fill_with_tags(value, expire, &self.cache.tags).await
+        self.fill_for(value, self.cache.inner.expiry.lifetime(expire), &self.cache.tags).await
     }
 
     /// [`Vacancy::fill`] with tags that became known during the computation, in addition to those of the cache on which the
@@ -130,7 +128,53 @@ impl Vacancy {
         let given = tags.into_iter().map(|tag| tag.as_ref().to_owned());
         let tags =
             check_tags(self.cache.tags.iter().cloned().chain(given)).inspect_err(|error| self.cache.count_not_stored(error))?;
-        self.fill_with_tags(value, expire, &tags).await
+        self.fill_for(value, self.cache.inner.expiry.lifetime(expire), &tags).await
+    }
+
+    /// [`Vacancy::fill`] for many vacancies, in one pipeline for each server. Returns the result of each, in their order: one value
+    /// that cannot be stored does not keep the others from it.
+    pub async fn fill_many<T: Serialize>(
+        fills: impl IntoIterator<Item = (Self, T)>,
+        expire: Option<Duration>,
+    ) -> Vec<Result<bool, Error>> {
+        let encoded: Vec<_> = fills.into_iter().map(|(vacancy, value)| (vacancy.encode(&value), vacancy)).collect();
+        let fills = encoded.iter().filter_map(|(value, vacancy)| Some((vacancy, value.clone().ok()?))).collect();
+        let mut results = Self::fill_many_cbor(fills, expire, &[]).await.into_iter();
+        encoded.into_iter().map(|(value, _)| value.and_then(|_| results.next().unwrap_or(Ok(false)))).collect()
+    }
+
+    /// [`Vacancy::fill_many`] with values that are CBOR, and with further tags for all of them as for [`Vacancy::fill_tagged`]. A
+    /// fill can be repeated after an error; after an answer it returns false.
+    #[doc(hidden)]
+    pub async fn fill_many_cbor(
+        fills: Vec<(&Self, Bytes)>,
+        expire: Option<Duration>,
+        tags: &[String],
+    ) -> Vec<Result<bool, Error>> {
+        let mut results = vec![Ok(false); fills.len()];
+        let (mut rest, mut open) = (&fills[..], &mut results[..]);
+        while let Some((first, _)) = rest.first() {
+            let cache = &first.cache;
+            let is_alike = |other: &Cache| Arc::ptr_eq(&cache.inner, &other.inner) && cache.tags == other.tags;
+            let count = rest.iter().take_while(|(vacancy, _)| is_alike(&vacancy.cache)).count();
+            let (Some(fills), Some(results)) = (rest.split_off(..count), open.split_off_mut(..count)) else { break };
+            match check_tags(cache.tags.iter().chain(tags)) {
+                Ok(tags) => {
+                    let expiry = cache.inner.expiry;
+                    let options =
+                        AnswerOptions { tags: &tags, kept: expiry.longest(expire).unwrap_or_default(), operation: None };
+                    // Each entry gets a lifetime of its own, so that jitter spreads the expiries.
+                    _ = cache
+                        .timed(Operation::FillMany, cache.fill_vacancies(fills, results, &|| expiry.lifetime(expire), options))
+                        .await;
+                }
+                Err(error) => {
+                    cache.count_not_stored(&error);
+                    results.fill(Err(error));
+                }
+            }
+        }
+        results
     }
 
     /// The computed value as CBOR.
@@ -138,45 +182,26 @@ impl Vacancy {
         self.cache.value_to_cbor(value).inspect_err(|error| self.not_shared(error))
     }
 
-    async fn fill_with_tags(&self, value: Bytes, expire: Option<Duration>, tags: &[String]) -> Result<bool, Error> {
-        if self.lease.as_ref().is_some_and(ClaimLease::has_ended) {
-            return Ok(false);
-        }
-        match self.cache.inner.expiry.lifetime(expire) {
-            Ok(lifetime) => self.fill_for(value, lifetime, tags).await,
-            Err(error) => Err(self.not_stored(value, tags, error).await),
-        }
-    }
-
-    async fn fill_for(&self, value: Bytes, lifetime: EntryLifetime, tags: &[String]) -> Result<bool, Error> {
-        let Some(lease) = self.lease.as_ref() else {
-            // Without a claim, nobody knows whether the entry has changed since, so the value must not replace it.
-            self.share_value(&value).await?;
-            return Ok(false);
-        };
-        self.share_with_waiters(&value).await?;
-        match self.fill_claimed(lease, value.clone(), lifetime, tags).await {
-            Err(error) => Err(self.not_stored(value, tags, error).await),
-            filled => filled,
-        }
+    async fn fill_for(&self, value: Bytes, lifetime: Result<EntryLifetime, Error>, tags: &[String]) -> Result<bool, Error> {
+        let options =
+            AnswerOptions { tags, kept: lifetime.as_ref().ok().and_then(|it| it.kept), operation: Some(Operation::Fill) };
+        let mut result = Ok(false);
+        self.cache.fill_vacancies(&[(self, value)], std::slice::from_mut(&mut result), &|| lifetime.clone(), options).await?;
+        result
     }
 
     /// Counts a value that cannot be stored, and gives it to the callers in this process that wait for it. They would otherwise
     /// compute it one after another, each with the same error.
-    async fn not_stored(&self, value: Bytes, tags: &[String], error: Error) -> Error {
-        let Ok(value) = check_cbor(&self.cache.inner.pipeline.stages, value).await else {
-            self.not_shared(&error);
-            return error;
-        };
-        self.cache.count_not_stored(&error);
+    async fn not_stored(&self, value: Bytes, tags: &[String], error: &Error) {
+        let Ok(value) = check_cbor(&self.cache.inner.pipeline.stages, value).await else { return self.not_shared(error) };
+        self.cache.count_not_stored(error);
         self.permit.finish(ComputeOutcome::Value(value.clone()));
         let (flights, key) = (&self.cache.inner.ongoing.flights, self.permit.key());
         // A store that does not answer is not asked again: its waiters find that out themselves.
-        let is_away = is_outage(&error) && error.is_transient();
-        if !is_away && flights.has_waiters(key) && Box::pin(self.is_current(tags)).await == Ok(true) {
+        let is_away = is_outage(error) && error.is_transient();
+        if !is_away && flights.has_waiters(key) && self.is_current(tags).await == Ok(true) {
             flights.share(key, ComputeOutcome::Value(value));
         }
-        error
     }
 
     /// Counts a value that can be neither stored nor passed on. The waiters in this process compute theirs at once, not in turn.
@@ -191,12 +216,8 @@ impl Vacancy {
     /// Whether the entry still has the claim, and no tag was invalidated during the computation.
     async fn is_current(&self, tags: &[String]) -> Result<bool, Error> {
         let Some(lease) = &self.lease else { return Ok(false) };
-        Ok(self.cache.tags_if_unchanged(&lease.store, tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
+        Ok(self.cache.tags_if_unchanged(tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
             && self.cache.inner.store.free.prolong(lease.renewal(lease.serves_stale())).await?)
-    }
-
-    async fn share_with_waiters(&self, value: &Bytes) -> Result<(), Error> {
-        if self.permit.has_waiters() { self.share_value(value).await } else { Ok(()) }
     }
 
     /// Gives the value to the callers in this process that wait for it while the store is unavailable.
@@ -206,66 +227,6 @@ impl Vacancy {
         let value = checked.await.map_err(|why| Invalid::Cbor { what: "value", why })?;
         self.permit.finish(ComputeOutcome::Value(value));
         Ok(())
-    }
-
-    async fn fill_claimed(
-        &self,
-        lease: &ClaimLease,
-        value: Bytes,
-        lifetime: EntryLifetime,
-        tags: &[String],
-    ) -> Result<bool, Error> {
-        let payer = lease.payer();
-        let Some(tags) = self.cache.tags_if_unchanged(&payer, tags, lifetime.kept, &self.preconditions).await? else {
-            return self.discard_value(lease).await;
-        };
-        let request = [self.fill_request(lease, value, lifetime, tags).await?];
-        let _invalidation = self.cache.invalidate_local(&request);
-        let fill = async { self.cache.inner.store.fill(&request).await.pop().unwrap_or(Ok(false)) };
-        let filled = self.cache.timed(Operation::Fill, fill).await?;
-        if !filled {
-            lease.release_if_voided().await;
-        }
-        self.filled(lease, filled, request[0].entry.bytes.len());
-        Ok(filled)
-    }
-
-    /// The request that stores the value with these tags.
-    async fn fill_request(
-        &self,
-        lease: &ClaimLease,
-        value: Bytes,
-        lifetime: EntryLifetime,
-        tags: Arc<[Tag]>,
-    ) -> Result<FillRequest, Error> {
-        let plan = WritePlan { condition: WriteCondition::Claimed(lease.claim), took: lease.took(), tags };
-        let request = self.cache.encode(String::from(&*lease.key), value, lifetime, plan).await?;
-        self.cache.count_entries(std::iter::once(&request.entry))?;
-        Ok(request)
-    }
-
-    /// Records the store's answer to the fill with an entry of this size.
-    fn filled(&self, lease: &ClaimLease, is_stored: bool, bytes: usize) {
-        let metrics = &self.cache.inner.metrics;
-        metrics.filled(is_stored);
-        if is_stored {
-            metrics.written(1, bytes);
-        } else {
-            self.cache.count_if_expired(lease, "its value is not stored");
-        }
-        lease.end();
-    }
-
-    /// Releases the claim, because a tag was invalidated. The next caller computes the value from the present data.
-    async fn discard_value(&self, lease: &ClaimLease) -> Result<bool, Error> {
-        lease.abandon(None).await?;
-        self.filled(lease, false, 0);
-        Ok(false)
-    }
-
-    /// The tags that were known when the computation began, other than these.
-    fn other_tags<'a>(&'a self, names: &'a [String]) -> impl Iterator<Item = &'a Tag> {
-        self.preconditions.tags_except(names)
     }
 
     /// Reports that the computation failed, and lets [`CacheSettings`](crate::cache::CacheSettings) decide what follows, as
@@ -385,7 +346,7 @@ impl Vacancy {
         if lease.serves_stale() {
             return;
         }
-        let envelope = notice(self.cache.inner.store.now(), lease.took());
+        let envelope = notice(self.cache.inner.store.now(), millis_since(lease.requested_at));
         let stored = async { self.store_failure(lease, envelope, why, Millis::new("expire", NOTICE_TIME)?).await };
         match stored.await {
             // The claim was void, so the others wait for another computation.
@@ -417,20 +378,11 @@ impl Vacancy {
 
     /// A failure has the tags of the lookup, so that an invalidation ends it as it ends a value.
     async fn store_failure(&self, lease: &ClaimLease, envelope: Envelope, why: &str, kept: Millis) -> Result<bool, Error> {
-        let (cache, payer) = (&self.cache, lease.payer());
-        let Some(tags) = cache.tags_if_unchanged(&payer, &cache.tags, Some(kept), &self.preconditions).await? else {
-            return self.discard_value(lease).await;
-        };
-        let key = String::from(&*lease.key);
-        let entry =
-            Entry { bytes: cache.inner.pipeline.seal(&key, envelope, Digests::default(), &tags, truncate(why).as_bytes())?, key };
-        self.cache.count_entries(std::iter::once(&entry))?;
-        let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.claim), due: None, kept: Some(kept) };
-        let is_stored = self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))?;
-        if !is_stored {
-            lease.release_if_voided().await;
-        }
-        Ok(is_stored)
+        let (claim, payload) = (AnsweredClaim::OfLookup(lease, &self.preconditions), Payload::Failure(envelope, truncate(why)));
+        let (kept, mut result) = (Some(kept), Ok(false));
+        let answer = Answer { key: &lease.key, claim, payload, lifetime: EntryLifetime { due: None, kept }, result: &mut result };
+        Box::pin(self.cache.answer(vec![answer], AnswerOptions { tags: &self.cache.tags, kept, operation: None })).await?;
+        result
     }
 
     /// The entry as other callers get it now, after another claim or value has replaced this claim.
@@ -446,6 +398,43 @@ impl Vacancy {
         let Some(stale) = lease.stale.as_ref().filter(|_| lease.serves_stale()) else { return Ok(None) };
         let invalidated = self.cache.is_invalidated(&stale.bytes).await?;
         Ok((!invalidated).then_some((&*lease.key, &stale.bytes)))
+    }
+}
+
+impl Cache {
+    /// Fills vacancies of this handle, as [`Cache::answer`] does. Callers in this process also get the values that are not stored.
+    async fn fill_vacancies(
+        &self,
+        fills: &[(&Vacancy, Bytes)],
+        results: &mut [Result<bool, Error>],
+        lifetime: &(dyn Fn() -> Result<EntryLifetime, Error> + Sync),
+        options: AnswerOptions<'_>,
+    ) -> Result<(), Error> {
+        let (mut answers, mut unshared) = (Vec::with_capacity(fills.len()), Vec::new());
+        for (position, ((vacancy, value), result)) in fills.iter().zip(&mut *results).enumerate() {
+            if vacancy.lease.as_ref().is_some_and(ClaimLease::has_ended) {
+                continue;
+            }
+            let Ok(lifetime) = lifetime().map_err(|error| *result = Err(error)) else { continue };
+            if (vacancy.lease.is_none() || vacancy.permit.has_waiters())
+                && let Err(error) = vacancy.share_value(value).await
+            {
+                *result = Err(error);
+                unshared.push(position);
+            } else if let Some(lease) = &vacancy.lease {
+                // Without a claim, nobody knows whether the entry has changed since, so the value must not replace it.
+                let claim = AnsweredClaim::OfLookup(lease, &vacancy.preconditions);
+                answers.push(Answer { key: &lease.key, claim, payload: Payload::Cbor(value), lifetime, result });
+            }
+        }
+        let answered = if answers.is_empty() { Ok(()) } else { self.answer(answers, options).await };
+        let mut unstored = Vec::new();
+        for (position, ((vacancy, value), result)) in fills.iter().zip(&*results).enumerate() {
+            let error = result.as_ref().err().filter(|_| unshared.binary_search(&position).is_err());
+            unstored.extend(error.map(|error| vacancy.not_stored(value.clone(), options.tags, error)));
+        }
+        join_all(unstored).await;
+        answered
     }
 }
 
@@ -477,7 +466,7 @@ impl Vacancy {
     /// say.
     pub(crate) async fn fill_kept(&self, value: Bytes, due: Duration, kept: Duration, tags: &[String]) -> Result<bool, Error> {
         let due = Some(Millis::new("expire", due)?);
-        self.fill_for(value, EntryLifetime { due, kept: Some(Millis::new("expire", kept)?) }, tags).await
+        self.fill_for(value, Ok(EntryLifetime { due, kept: Some(Millis::new("expire", kept)?) }), tags).await
     }
 }
 

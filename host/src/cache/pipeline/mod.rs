@@ -55,7 +55,7 @@ pub(super) struct Pipeline {
 }
 
 /// A value after the serializer and the compressor, without an envelope.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct EncodedValue {
     bytes: Bytes,
     /// Whether the envelope marks the value as compressed.

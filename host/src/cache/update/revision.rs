@@ -214,7 +214,7 @@ impl Revision {
     async fn lasting_tags(&self, names: &[String], known: Vec<Tag>, kept: Option<Millis>) -> Result<Option<Arc<[Tag]>>, Error> {
         let names = if names.is_empty() { known.iter().map(|tag| tag.name.clone()).collect() } else { names.to_vec() };
         let preconditions = TagPreconditions { began: Some(self.seen.at), known };
-        self.cache.tags_if_unchanged(&self.cache.inner.store, &names, kept, &preconditions).await
+        self.cache.tags_if_unchanged(&names, kept, &preconditions).await
     }
 
     /// A touch before the swap has prolonged only the former tags. A later one sees the new tags itself. The swap cannot do this,

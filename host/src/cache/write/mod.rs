@@ -1,37 +1,30 @@
 //! Writes entries. If the handle was asked to compute a value, the next write of it answers that claim.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::{HashSet, HashSetExt as _};
-use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::claim::answer::{Answer, AnswerOptions, AnsweredClaim, Payload};
 use super::claim::pending::PendingClaim;
 use super::freshness::EntryLifetime;
 use super::key::KeyParts;
 use super::metrics::Operation;
 use super::ordered_futures::OrderedFutures;
 use super::pipeline::{EncodedValue, Timestamps};
-use super::tags::{TagPreconditions, TagSnapshot};
 use super::{CHUNK_ENTRIES, Cache, Inner, Key};
 use crate::cbor;
+use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
-use crate::store::{ClaimRelease, ClaimRenewal, Entry, FillRequest, WriteCondition};
+use crate::store::{ClaimRenewal, Entry, FillRequest, WriteCondition};
 
 mod delete;
 
-/// Under which condition a value is written, and what its envelope says besides.
-#[derive(Debug)]
-pub(super) struct WritePlan {
-    pub(super) condition: WriteCondition,
-    /// How long the value took to compute, in milliseconds; 0: unknown.
-    pub(super) took: u32,
-    pub(super) tags: Arc<[Tag]>,
-}
+/// The store's key of an entry, its value, its lifetime, and its position in the call.
+type Write<T> = (String, T, EntryLifetime, usize);
 
 impl Cache {
     /// Stores a value for `expire`; `None`: for as long as the cache's default says.
@@ -112,10 +105,13 @@ impl Cache {
         let write = async {
             let lifetime = self.inner.expiry.lifetime(expire)?;
             let key = self.stored_key(key.parts()).await?;
-            match self.plan_write(&key, lifetime).await? {
-                Some(plan) => Ok(self.store(vec![self.encode(key, value, lifetime, plan).await?]).await?.is_empty()),
-                None => Ok(false),
+            if self.pending_claim(&key, Instant::now()).is_some() {
+                // Boxed, so that a plain set does not reserve room for this future.
+                return Ok(Box::pin(self.write_answers(vec![(key, value, lifetime, 0)], lifetime.kept, 1)).await? == [true]);
             }
+            let tags = self.tag_snapshot(&self.tags, lifetime.kept).await?.tags;
+            let value = self.inner.pipeline.encode(value).await?;
+            self.store(vec![self.fill_request(key, value, lifetime, 0, &tags)?]).await.map(|()| true)
         };
         self.timed(Operation::Set, write).await
     }
@@ -139,8 +135,6 @@ impl Cache {
         if values.size_hint().1 == Some(0) {
             return Ok(Vec::new());
         }
-        // One snapshot for all entries, so that the store is asked once.
-        let snapshot = self.tag_snapshot(&self.tags, longest).await?;
         let mut entries = Vec::with_capacity(values.size_hint().0);
         let mut bytes = 0;
         for (key, value) in values {
@@ -151,8 +145,7 @@ impl Cache {
             let lifetime = self.inner.expiry.lifetime(expire)?;
             entries.push((key, value, lifetime, entries.len()));
         }
-        let mut are_stored = vec![true; entries.len()];
-        let mut discard = |position: usize| are_stored.get_mut(position).into_iter().for_each(|is_stored| *is_stored = false);
+        let (count, now) = (entries.len(), Instant::now());
         // Of several values for one key, only the last is sent, because the requests of one call run concurrently.
         if entries.iter().map(|(key, ..)| key).collect::<HashSet<_>>().len() < entries.len() {
             let mut later = HashSet::new();
@@ -160,77 +153,48 @@ impl Cache {
             entries.retain(|(key, ..)| later.insert(key.clone()));
             entries.reverse();
         }
-        let keys: Vec<_> = entries.iter().map(|(key, ..)| key.as_str()).collect();
-        let plans = self.plan_writes(&keys, &snapshot).await?;
-        // All values are encoded before the first is stored, so that an invalid one leaves nothing half done.
-        let (mut encoded, mut positions) = (Vec::with_capacity(entries.len()), Vec::with_capacity(entries.len()));
-        for ((key, value, lifetime, position), plan) in entries.into_iter().zip(plans) {
-            tokio::task::consume_budget().await;
-            if let Some(plan) = plan {
-                encoded.push((key, self.inner.pipeline.encode(value).await?, lifetime, plan));
-                positions.push(position);
-            } else {
-                discard(position);
-            }
+        if entries.iter().any(|(key, ..)| self.pending_claim(key, now).is_some()) {
+            return Box::pin(self.write_answers(entries, longest, count)).await;
         }
-        let mut requests = OrderedFutures::default();
-        let mut encoded = encoded.into_iter().peekable();
-        while encoded.peek().is_some() {
+        let tags = self.tag_snapshot(&self.tags, longest).await?.tags;
+        let (mut encoded, mut requests) = (self.encode_all(entries).await?.into_iter(), OrderedFutures::default());
+        while encoded.len() > 0 {
             let mut fills = Vec::with_capacity(encoded.len().min(CHUNK_ENTRIES));
-            for (key, value, lifetime, plan) in encoded.by_ref().take(CHUNK_ENTRIES) {
+            for (key, value, lifetime, _) in encoded.by_ref().take(CHUNK_ENTRIES) {
                 tokio::task::consume_budget().await;
-                fills.push(self.fill_request(key, value, lifetime, plan)?);
+                fills.push(self.fill_request(key, value, lifetime, 0, &tags)?);
             }
             requests.push(self.store(fills));
         }
         let mut outcome = Ok(());
-        for positions in positions.chunks(CHUNK_ENTRIES) {
-            let Some(discarded) = requests.next().await else { break };
-            outcome = outcome.and(discarded.map(|discarded| {
-                discarded.into_iter().filter_map(|sent| positions.get(sent).copied()).for_each(&mut discard);
-            }));
+        while let Some(stored) = requests.next().await {
+            outcome = outcome.and(stored);
         }
-        outcome.map(|()| are_stored)
+        outcome.map(|()| vec![true; count])
     }
 
-    /// Plans the write of one value; `None` if this handle was asked to compute the value, and a tag was invalidated meanwhile.
-    async fn plan_write(&self, key: &str, lifetime: EntryLifetime) -> Result<Option<WritePlan>, Error> {
-        let now = Instant::now();
-        let Some(claim) = self.pending_claim(key, now) else {
-            return Ok(Some(WritePlan::unclaimed(self.tag_snapshot(&self.tags, lifetime.kept).await?.tags)));
-        };
-        let preconditions = TagPreconditions::from(&claim);
-        if let Some(tags) = self.tags_if_unchanged(&self.inner.store, &self.tags, lifetime.kept, &preconditions).await? {
-            return Ok(Some(WritePlan::claimed(&claim, tags, now)));
+    /// All values are encoded before the first is stored, so that an invalid one leaves nothing half done.
+    async fn encode_all(&self, entries: Vec<Write<Bytes>>) -> Result<Vec<Write<EncodedValue>>, Error> {
+        let mut encoded = Vec::with_capacity(entries.len());
+        for (key, value, lifetime, position) in entries {
+            tokio::task::consume_budget().await;
+            encoded.push((key, self.inner.pipeline.encode(value).await?, lifetime, position));
         }
-        self.release_claim(key, &claim).await?;
-        Ok(None)
+        Ok(encoded)
     }
 
-    /// [`Cache::plan_write`] for the values of one call, given the state of its tags when it began. The other tags of stale
-    /// values are read in one request.
-    async fn plan_writes(&self, keys: &[&str], snapshot: &TagSnapshot) -> Result<Vec<Option<WritePlan>>, Error> {
-        let now = Instant::now();
-        let claims: Vec<_> = keys.iter().map(|key| self.pending_claim(key, now)).collect();
-        let preconditions: Vec<_> = claims.iter().flatten().map(TagPreconditions::from).collect();
-        let other_tags: Vec<_> = preconditions.iter().flat_map(|preconditions| preconditions.tags_except(&self.tags)).collect();
-        let states = self.tag_states(other_tags).await?;
-        let mut unchanged = preconditions.iter().map(|preconditions| {
-            snapshot.satisfies(preconditions) && preconditions.tags_except(&self.tags).all(|tag| states.is_current(tag))
+    /// Writes entries of which this handle has claimed some. Returns whether each of the call's `count` values was stored.
+    async fn write_answers(&self, entries: Vec<Write<Bytes>>, kept: Option<Millis>, count: usize) -> Result<Vec<bool>, Error> {
+        let claims: Vec<_> = entries.iter().map(|(key, ..)| self.pending_claim(key, Instant::now())).collect();
+        let (entries, mut results) = (self.encode_all(entries).await?, vec![Ok(true); count]);
+        let mut places = results.iter_mut().enumerate();
+        let answers = entries.iter().zip(&claims).filter_map(|((key, value, lifetime, position), claim)| {
+            let (_, result) = places.find(|(place, _)| place == position)?;
+            let claim = claim.as_ref().map_or(AnsweredClaim::None, AnsweredClaim::OfGet);
+            Some(Answer { key, claim, payload: Payload::Encoded(value), lifetime: *lifetime, result })
         });
-        let (mut plans, mut releases) = (Vec::with_capacity(keys.len()), Vec::new());
-        for (key, claim) in keys.iter().zip(&claims) {
-            plans.push(match claim {
-                None => Some(WritePlan::unclaimed(snapshot.tags.clone())),
-                Some(claim) if unchanged.next() == Some(true) => Some(WritePlan::claimed(claim, snapshot.tags.clone(), now)),
-                Some(claim) => {
-                    releases.push(self.release_claim(key, claim));
-                    None
-                }
-            });
-        }
-        try_join_all(releases).await?;
-        Ok(plans)
+        self.answer(answers.collect(), AnswerOptions { tags: &self.tags, kept, operation: None }).await?;
+        results.into_iter().collect()
     }
 
     /// The claim that a write of this entry answers.
@@ -255,48 +219,34 @@ impl Cache {
         }
     }
 
-    /// Releases a claim, so that another caller computes the value from the present data.
-    async fn release_claim(&self, key: &str, claim: &PendingClaim) -> Result<(), Error> {
-        self.inner.store.free.abandon(ClaimRelease::of(key, claim.claim)).await?;
-        self.inner.metrics.filled(false);
-        self.inner.pending_claims.remove(key, claim.claim);
-        Ok(())
-    }
-
-    pub(super) async fn encode(
-        &self,
-        key: String,
-        value: Bytes,
-        lifetime: EntryLifetime,
-        plan: WritePlan,
-    ) -> Result<FillRequest, Error> {
-        let value = self.inner.pipeline.encode(value).await?;
-        self.fill_request(key, value, lifetime, plan)
-    }
-
-    fn fill_request(
+    /// The request that stores a value in any case. `took`: how long its computation took, in milliseconds; 0: unknown.
+    pub(super) fn fill_request(
         &self,
         key: String,
         value: EncodedValue,
         lifetime: EntryLifetime,
-        plan: WritePlan,
+        took: u32,
+        tags: &[Tag],
     ) -> Result<FillRequest, Error> {
-        let WritePlan { condition, took, tags } = plan;
         let now = self.inner.store.now();
         // The store replaces this by a time of its own clock.
         let expires = lifetime.due.map(|due| now.saturating_add(due.millis()));
         let timestamps = Timestamps { created: now, expires, took };
-        let bytes = self.inner.pipeline.wrap(&key, value, timestamps, &tags)?;
-        Ok(FillRequest { entry: Entry { key, bytes }, replaces: condition, due: lifetime.due, kept: lifetime.kept })
+        let bytes = self.inner.pipeline.wrap(&key, value, timestamps, tags)?;
+        Ok(FillRequest {
+            entry: Entry { key, bytes },
+            replaces: WriteCondition::Anything,
+            due: lifetime.due,
+            kept: lifetime.kept,
+        })
     }
 
-    /// Sends entries to the store. One that answers a claim does not replace what another client has set since the claim.
-    /// Returns the positions of those that were discarded.
-    async fn store(&self, fills: Vec<FillRequest>) -> Result<Vec<usize>, Error> {
-        let Some(kept) = fills.first().map(|first| first.kept) else { return Ok(Vec::new()) };
+    /// Sends entries that answer no claim.
+    async fn store(&self, fills: Vec<FillRequest>) -> Result<(), Error> {
+        let Some(kept) = fills.first().map(|first| first.kept) else { return Ok(()) };
         self.count_entries(fills.iter().map(|fill| &fill.entry))?;
-        let Inner { store, metrics, pending_claims, .. } = &*self.inner;
-        if fills.iter().all(|fill| fill.due.is_none() && fill.replaces == WriteCondition::Anything && fill.kept == kept) {
+        let Inner { store, metrics, .. } = &*self.inner;
+        if fills.iter().all(|fill| fill.due.is_none() && fill.kept == kept) {
             let entries: Vec<_> = fills.into_iter().map(|fill| fill.entry).collect();
             let _invalidation = self.invalidate_local(&entries);
             match &entries[..] {
@@ -304,44 +254,15 @@ impl Cache {
                 entries => store.set_many(entries, kept).await?,
             }
             metrics.written(entries.len(), entries.iter().map(|entry| entry.bytes.len()).sum());
-            return Ok(Vec::new());
+            return Ok(());
         }
         let _invalidation = self.invalidate_local(&fills);
         let outcomes = store.fill(&fills).await;
-        let (mut count, mut bytes, mut releases) = (0, 0, Vec::new());
-        for (FillRequest { entry, replaces, .. }, outcome) in fills.iter().zip(&outcomes) {
-            // After an error the claim stays pending, so that the caller's next attempt answers it.
-            let Ok(stored) = *outcome else { continue };
-            if let Some(claim) = replaces.claim() {
-                pending_claims.remove(&entry.key, claim);
-                metrics.filled(stored);
-                // An update of the stale value leaves the claim in the entry.
-                releases.extend((!stored).then(|| store.free.abandon(ClaimRelease::of(&entry.key, claim))));
-            }
-            if stored {
-                (count, bytes) = (count + 1, bytes + entry.bytes.len());
-            }
+        let sizes =
+            fills.iter().zip(&outcomes).filter(|(_, stored)| **stored == Ok(true)).map(|(fill, _)| fill.entry.bytes.len());
+        if let count @ 1.. = sizes.clone().count() {
+            metrics.written(count, sizes.sum());
         }
-        if count > 0 {
-            metrics.written(count, bytes);
-        }
-        // A claim that cannot be released ends with its lease.
-        join_all(releases).await;
-        outcomes
-            .into_iter()
-            .enumerate()
-            .filter(|(_, stored)| *stored != Ok(true))
-            .map(|(position, stored)| stored.map(|_| position))
-            .collect()
-    }
-}
-
-impl WritePlan {
-    fn unclaimed(tags: Arc<[Tag]>) -> Self {
-        Self { condition: WriteCondition::Anything, took: 0, tags }
-    }
-
-    fn claimed(claim: &PendingClaim, tags: Arc<[Tag]>, now: Instant) -> Self {
-        Self { condition: claim.write_condition(now), took: claim.took(now), tags }
+        outcomes.into_iter().try_for_each(|stored| stored.map(drop))
     }
 }
