@@ -54,11 +54,10 @@ use serde::de::DeserializeOwned;
 use self::budget::metered_store::MeteredStore;
 use self::budget::read_memory::{ReadMemory, TenantReadMemory};
 use self::budget::write_quota::WriteQuota;
-use self::claim::flights::Flights;
 use self::claim::in_process::InProcess;
 use self::claim::owner::ClaimOwner;
 use self::claim::pending::PendingClaims;
-use self::compute::pending_fills::PendingFills;
+use self::compute::pending_fills::{self, PendingFills};
 use self::fallbacks::Warnings;
 use self::key::KeyParts;
 use self::metrics::{Metrics, Operation};
@@ -204,7 +203,6 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Ongoing {
     claims: Arc<ClaimOwner>,
-    flights: Flights,
     in_process: InProcess,
     key_turns: KeyTurns,
     increments: WaitingIncrements,
@@ -469,14 +467,14 @@ impl Cache {
         // Here, because every call on an entry begins with its key.
         ReadyOrLater::Right(Box::pin(async move {
             let key = named.await?;
-            fills.wait_for(&key).await;
+            pending_fills::wait_for(self.inner.ongoing.in_process.await_fill(&key)).await;
             Ok(key)
         }))
     }
 
     /// What a call on all entries does first.
     async fn wait_for_fills(&self) {
-        self.inner.ongoing.fills.wait_under(&self.inner.pipeline.key_prefix).await;
+        pending_fills::wait_for(self.inner.ongoing.in_process.await_fills(&self.inner.pipeline.key_prefix)).await;
     }
 
     async fn stored_keys<'k>(&self, keys: impl Iterator<Item = KeyParts<'k>>) -> Result<Vec<String>, Error> {

@@ -56,7 +56,7 @@ impl Caches {
 
     /// Waits for the fills that are pending now under the prefix.
     pub(crate) fn wait_for_fills(&self) -> impl Future<Output = ()> + use<> {
-        self.ongoing.fills.wait_under(self.prefix.as_str())
+        Box::pin(super::pending_fills::wait_for(self.ongoing.in_process.await_fills(self.prefix.as_str())))
     }
 
     /// Deletes the entries, tags and rate limiters of all caches and buckets under the prefix, and returns how many entries there were.

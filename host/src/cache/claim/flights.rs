@@ -1,71 +1,27 @@
 //! Single flight: the callers of one process that wait for the same entry share one poll of the store.
 //!
-//! They join a [`Flight`]. One of them at a time polls the store, and subscribes to notifications of the entry. A value that it
+//! They form a *flight*. One of them at a time polls the store, and subscribes to notifications of the entry. A value that it
 //! finds is for all; if it gets the claim, the next one takes over the polling. So does the next one if the poller gives up, and,
 //! after a few seconds, if the poller is not polled by its runtime any longer. No caller depends on another one.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use foldhash::HashMap;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ask::{ClaimReply, Claimant, Expected, Question};
-use super::in_process::ComputeOutcome;
+use super::in_process::{Place, Subscription};
 use super::lease::ClaimLease;
+use super::record::{ComputeOutcome, News, Record, Wants};
 use crate::cache::fallbacks::count_poll;
 use crate::cache::faults::is_outage;
 use crate::clock::after;
 use crate::error::Error;
 use crate::store::{Store, Watch};
 use crate::util::backoff::{back_off, jittered, random};
-use crate::util::lock;
-
-/// The flights of all caches of one store, and the releases of claims in the background. Cheap to clone.
-#[derive(Debug, Clone, Default)]
-pub(in crate::cache) struct Flights {
-    open: Arc<Mutex<OpenFlights>>,
-}
-
-/// Flights by the store's keys, each with the number of its waiters.
-type OpenFlights = HashMap<String, (Arc<Flight>, usize)>;
-
-/// The callers that wait for one entry.
-#[derive(Debug, Default)]
-struct Flight {
-    /// Held by the caller that polls the store, with its subscription to the entry.
-    poller: tokio::sync::Mutex<Option<Watch>>,
-    /// The same for a substitute, while the poller does nothing.
-    substitute: tokio::sync::Mutex<Option<Watch>>,
-    /// What the first poll will probably find.
-    expected: Expected,
-    /// How often the store was polled.
-    polls: AtomicU64,
-    /// How many polls found or made a claim.
-    claims_seen: AtomicU64,
-    /// The last result of a computation in this process that the store does not keep.
-    shared: watch::Sender<Option<ComputeOutcome>>,
-    /// The last value that was found, and the number of the poll that found it.
-    found: watch::Sender<(u64, Bytes)>,
-    /// The error of the last poll, if it failed.
-    last_error: watch::Sender<Option<Error>>,
-}
-
-/// A caller's place in a flight. The flight ends with its last waiter.
-struct FlightWaiter<'a> {
-    flights: &'a Flights,
-    key: &'a str,
-    flight: Arc<Flight>,
-}
-
-/// A caller that waits for an entry without polling the store.
-pub(in crate::cache) struct FlightListener<'a> {
-    shared: watch::Receiver<Option<ComputeOutcome>>,
-    _waiter: FlightWaiter<'a>,
-}
 
 /// The result of a claim, or of waiting for a value.
 #[derive(Debug)]
@@ -104,195 +60,107 @@ const POLLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long after the end of a lease to poll, so that it has also ended on the store's clock.
 const LEASE_MARGIN: Duration = Duration::from_millis(2);
 
-impl Flights {
-    /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
-    pub(in crate::cache) fn listen<'a>(&'a self, key: &'a str) -> FlightListener<'a> {
-        let waiter = self.join(key, Expected::Anything);
-        FlightListener { shared: waiter.flight.shared.subscribe(), _waiter: waiter }
-    }
-
+impl Claimant<'_> {
     /// Waits until the entry has a value, or can be claimed, or until the deadline. If the store cannot be reached, a caller that
     /// `retries` goes on until the deadline; any other gets the first error, even if another caller's poll caused it.
     pub(in crate::cache) async fn wait(
-        &self,
-        claimant: Claimant<'_>,
+        self,
         key: &str,
         deadline: Instant,
         retries: bool,
         expected: Expected,
     ) -> Result<FlightOutcome, Error> {
-        let waiter = self.join(key, expected);
-        let flight = &*waiter.flight;
-        let (mut found, last_error) = (flight.found.subscribe(), flight.last_error.subscribe());
-        // The reply to an earlier poll may be older than what this caller has read.
-        let earlier_polls = flight.polls.load(Ordering::Acquire);
-        let retry_until = retries.then_some(deadline);
-        let (shared, earlier_claims) = (flight.shared.subscribe(), flight.claims_seen.load(Ordering::Acquire));
+        let place = self.cache.inner.ongoing.in_process.place(key);
+        let earlier_claims = place.change(|record| {
+            record.join(place.id, Wants::Store { retries });
+            record.flight.claims_seen
+        });
         let outcome = tokio::select! {
             biased;
-            closed = claimant.cache.inner.store.closed() => Err(closed),
-            outcome = next_sent(shared) => Ok(FlightOutcome::Shared(outcome)),
-            found = found.wait_for(|(poll, _)| *poll > earlier_polls) => match found {
-                Ok(found) => Ok(FlightOutcome::Hit(found.1.clone())),
-                // Impossible: the flight, which this caller keeps, has the sender.
-                Err(_) => Ok(FlightOutcome::Busy),
+            closed = self.cache.inner.store.closed() => Err(closed),
+            news = place.news() => match news {
+                News::Shared(outcome) => Ok(FlightOutcome::Shared(outcome)),
+                News::Found(stored) => Ok(FlightOutcome::Hit(stored)),
+                News::Failed(error) => Err(error),
+                News::Ended => Ok(FlightOutcome::Busy),
             },
-            error = next_sent(last_error), if !retries => Err(error),
-            outcome = async {
-                flight.poll_store(claimant, key, retry_until, &mut *flight.poller.lock().await).await
-            } => outcome,
-            outcome = async {
-                flight.poller_stalled().await;
-                // Boxed, because few waits need it.
-                Box::pin(flight.poll_store(claimant, key, retry_until, &mut *flight.substitute.lock().await)).await
-            } => outcome,
-            () = sleep_until(deadline) => flight.last_error.borrow().clone().map_or(Ok(FlightOutcome::Busy), Err),
+            outcome = self.poll_store(&place, retries.then_some(deadline), expected) => outcome,
+            () = sleep_until(deadline) => place.change(|record| record.flight.last_error.clone()).map_or(Ok(FlightOutcome::Busy), Err),
         };
         Ok(match outcome? {
-            FlightOutcome::Claimed(lease) => {
-                let has_waited = flight.claims_seen.fetch_add(1, Ordering::AcqRel) > earlier_claims;
-                if has_waited { FlightOutcome::Retry(lease) } else { FlightOutcome::Claimed(lease) }
-            }
+            FlightOutcome::Claimed(lease) if place.change(Record::poll_saw_claim) > earlier_claims => FlightOutcome::Retry(lease),
             outcome => outcome,
         })
     }
 
-    /// Whether callers in this process wait for the entry.
-    pub(in crate::cache) fn has_waiters(&self, key: &str) -> bool {
-        lock(&self.open).contains_key(key)
-    }
-
-    /// Gives a result to the callers in this process that wait for the entry. Later callers do not get it.
-    pub(in crate::cache) fn share(&self, key: &str, outcome: ComputeOutcome) {
-        if let Some((flight, _)) = lock(&self.open).get(key) {
-            flight.shared.send_replace(Some(outcome));
-        }
-    }
-
-    fn join<'a>(&'a self, key: &'a str, expected: Expected) -> FlightWaiter<'a> {
-        let mut open = lock(&self.open);
-        let (flight, waiters) =
-            open.entry(key.to_owned()).or_insert_with(|| (Arc::new(Flight { expected, ..Flight::default() }), 0));
-        *waiters += 1;
-        FlightWaiter { flights: self, key, flight: flight.clone() }
-    }
-
-    #[cfg(test)]
-    pub(in crate::cache) fn len(&self) -> usize {
-        lock(&self.open).len()
-    }
-}
-
-impl FlightListener<'_> {
-    /// What was shared since this caller joined.
-    pub(in crate::cache) fn shared(self) -> Option<ComputeOutcome> {
-        let shared = self.shared.borrow();
-        shared.clone().filter(|_| shared.has_changed())
-    }
-}
-
-impl Drop for FlightWaiter<'_> {
-    fn drop(&mut self) {
-        let mut open = lock(&self.flights.open);
-        if let Some((_, waiters)) = open.get_mut(self.key) {
-            *waiters -= 1;
-            if *waiters == 0 {
-                open.remove(self.key);
-            }
-        }
-    }
-}
-
-impl Flight {
-    /// Returns once nobody has polled the store for a while.
-    async fn poller_stalled(&self) {
-        let mut last = None;
-        loop {
-            let polls = self.polls.load(Ordering::Acquire);
-            if last.replace(polls) == Some(polls) {
-                return;
-            }
-            sleep(POLLER_TIMEOUT).await;
-        }
-    }
-
     /// Polls the store until there is a value or a claim: after each notification, at the end of a lease, and after a pause.
-    /// `retry_until`: until when to go on if the store cannot be reached.
-    async fn poll_store(
-        &self,
-        claimant: Claimant<'_>,
-        key: &str,
-        retry_until: Option<Instant>,
-        subscription: &mut Option<Watch>,
-    ) -> Result<FlightOutcome, Error> {
-        let (mut failures, mut pause_ended) = (0, false);
+    /// `retry_until`: until when to go on if the store cannot be reached. `expected` is for the first poll of the flight.
+    async fn poll_store(self, place: &Place, retry_until: Option<Instant>, expected: Expected) -> Result<FlightOutcome, Error> {
+        let (key, mut failures, mut pause_ended) = (&*place.key, 0, false);
+        let subscription = &mut Subscription(place, None).1;
         loop {
-            let unprompted = std::mem::take(&mut pause_ended);
-            let poll = self.polls.fetch_add(1, Ordering::AcqRel) + 1;
-            let expected = if poll == 1 { self.expected } else { Expected::Anything };
-            let claimed = claimant.claim(key, Question { expected, ..Question::default() }).await;
-            let next_poll = match claimed {
+            let (poll, unprompted) = (turn_to_poll(place).await, std::mem::take(&mut pause_ended));
+            if poll > 1 && subscription.is_none() {
+                *subscription = place.change(|record| record.flight.subscription.take());
+            }
+            let expected = if poll == 1 { expected } else { Expected::Anything };
+            let pause = match self.claim(key, Question { expected, ..Question::default() }).await {
                 Ok(ClaimReply::Busy(lease_left)) => {
                     failures = 0;
-                    self.claims_seen.fetch_add(1, Ordering::AcqRel);
-                    // Wakes the other waiters only if there was an error.
-                    self.last_error.send_if_modified(|error| error.take().is_some());
+                    place.change(Record::poll_saw_claim);
                     if subscription.is_none() {
-                        *subscription = subscribe(&claimant.cache.inner.store.free, key).await;
+                        *subscription = subscribe(&self.cache.inner.store.free, key).await;
                         // Polls again at once, because earlier notifications were missed. Without a subscription, that would not
                         // help.
                         if subscription.is_some() {
                             continue;
                         }
                     }
-                    let lease = lease_left.saturating_add(LEASE_MARGIN);
-                    after(Instant::now(), lease.min(jittered(MAX_PAUSE, random())))
+                    lease_left.saturating_add(LEASE_MARGIN).min(jittered(MAX_PAUSE, random()))
                 }
-                Ok(ClaimReply::Hit(bytes)) => {
+                Ok(ClaimReply::Hit(stored)) => {
                     if unprompted {
-                        count_poll(&bytes, subscription.take());
+                        count_poll(&stored, subscription.take());
                     }
-                    self.found.send_replace((poll, bytes.clone()));
-                    return Ok(FlightOutcome::Hit(bytes));
+                    place.change(|record| record.poll_found(poll, stored.clone()));
+                    return Ok(FlightOutcome::Hit(stored));
                 }
                 Ok(reply) => return Ok(reply.into()),
-                Err(error) if error.is_transient() => {
+                Err(error) => {
+                    // Otherwise the waiters would find out one after another.
+                    if error.is_transient() || is_outage(&error) {
+                        place.change(|record| record.poll_failed(error.clone()));
+                    }
                     failures += 1;
-                    let next_poll = after(Instant::now(), back_off(failures, random()));
-                    self.last_error.send_replace(Some(error.clone()));
-                    if retry_until.is_none_or(|deadline| next_poll >= deadline) {
+                    let pause = back_off(failures, random());
+                    if !error.is_transient() || retry_until.is_none_or(|deadline| after(Instant::now(), pause) >= deadline) {
                         return Err(error);
                     }
-                    next_poll
-                }
-                Err(error) => {
-                    if is_outage(&error) {
-                        // Otherwise the waiters would find out one after another.
-                        self.last_error.send_replace(Some(error.clone()));
-                    }
-                    return Err(error);
+                    pause
                 }
             };
             tokio::select! {
                 biased;
                 () = notified(subscription) => {}
-                () = sleep_until(next_poll) => pause_ended = failures == 0,
+                () = sleep(pause) => pause_ended = failures == 0,
             }
         }
     }
 }
 
-/// Returns the next thing that is sent.
-async fn next_sent<T: Clone>(mut receiver: watch::Receiver<Option<T>>) -> T {
+/// Waits until this caller is the poller, and returns the number of its poll. The caller's wait for news has left the waker.
+async fn turn_to_poll(place: &Place) -> u64 {
+    let begin = |stalled_at| place.change(|record| record.begin_poll(place.id, stalled_at).ok_or(record.flight.polls));
+    let mut begun = begin(None);
     loop {
-        if receiver.changed().await.is_err() {
-            // Impossible: the flight, which lasts as long as its waiters, has the sender.
-            std::future::pending::<()>().await;
-        }
-        let sent = receiver.borrow_and_update().clone();
-        if let Some(sent) = sent {
-            return sent;
-        }
+        begun = match begun {
+            Ok(poll) => return poll,
+            Err(polls) => tokio::select! {
+                biased;
+                poll = poll_fn(|_| begin(None).map_or(Poll::Pending, Poll::Ready)) => Ok(poll),
+                () = sleep(POLLER_TIMEOUT) => begin(Some(polls)),
+            },
+        };
     }
 }
 
@@ -307,42 +175,5 @@ async fn notified(subscription: &mut Option<Watch>) {
     if watch.is_over() {
         // The runtime of the subscription has ended, but this one goes on.
         *subscription = None;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Barrier;
-
-    use super::*;
-
-    const ROUNDS: usize = 2_000;
-
-    #[test]
-    fn flight_ends_when_its_last_waiters_leave_together() {
-        let flights = Flights::default();
-        let (begin, together, end) = (Barrier::new(3), Barrier::new(2), Barrier::new(3));
-        let left = std::thread::scope(|scope| {
-            for _ in 0..2 {
-                scope.spawn(|| {
-                    for _ in 0..ROUNDS {
-                        // Waits until the round before was checked.
-                        begin.wait();
-                        let waiter = flights.join("a", Expected::Anything);
-                        together.wait();
-                        drop(waiter);
-                        end.wait();
-                    }
-                });
-            }
-            let left = (0..ROUNDS).filter(|_| {
-                begin.wait();
-                end.wait();
-                lock(&flights.open).remove("a").is_some()
-            });
-            // Counted and not asserted: after a panic, the other threads would wait for the next round.
-            left.count()
-        });
-        assert_eq!(left, 0, "of {ROUNDS}");
     }
 }

@@ -1,63 +1,43 @@
-//! Single flight within this process, while the store is unavailable.
+//! The [records](Record) of a process, and the callers' places in them.
 //!
 //! Normally the store decides which caller among all processes computes a value. While it is unavailable, each process decides for
-//! itself: of the callers that want an entry, one computes its value, and the others wait for it. Computations that began with a
-//! claim in the store are registered too, because the store may go away before they end.
+//! itself. Computations that began with a claim in the store are recorded too, because the store may go away before they end.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
 
-use bytes::Bytes;
 use foldhash::HashMap;
-use tokio::sync::watch;
+use tokio::time::Instant;
 
-use crate::store::{Entry, FillRequest, SwapRequest};
+use super::record::{ComputeOutcome, Id, News, Record, Wants};
+use crate::store::{Entry, FillRequest, SwapRequest, Watch};
 use crate::util::lock;
 
-/// The computations of this process, by the store's keys. Cheap to clone.
+/// The records of all caches of one store, by the store's keys. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(in crate::cache) struct InProcess(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    computations: Mutex<HashMap<Arc<str>, OutcomeReceiver>>,
-    /// The number of computations, to skip the lock if there are none.
+    records: Mutex<HashMap<Arc<str>, Record>>,
+    /// The number of records, to skip the lock if there are none.
     count: AtomicUsize,
+    next_id: AtomicU64,
 }
 
-/// The result of a computation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cache) enum ComputeOutcome {
-    /// The value, as CBOR.
-    Value(Bytes),
-    /// The error, if the computation is not to be repeated for now.
-    Failed(String),
-    /// A value that cannot be passed on, so that each waiter has to compute its own.
-    Unshareable,
-}
-
+/// A caller's place in a record, as its computation or as a waiter. Dropping it passes the caller's duties to the next waiter.
 #[derive(Debug)]
-enum Progress {
-    Running,
-    /// `None`: its caller has given up.
-    Ended(Option<ComputeOutcome>),
-}
-
-type OutcomeReceiver = watch::Receiver<Progress>;
-
-/// The computation of another caller in this process.
-#[derive(Debug)]
-pub(in crate::cache) struct RunningComputation(OutcomeReceiver);
-
-/// The exclusive right to compute an entry in this process. Dropping it passes the right to the next waiter.
-#[derive(Debug)]
-pub(in crate::cache) struct ComputePermit {
+pub(in crate::cache) struct Place {
     in_process: InProcess,
-    key: Arc<str>,
-    outcome: watch::Sender<Progress>,
-    /// Whether the holder has waited for another computation, which ended without a value.
-    pub(in crate::cache) is_retry: bool,
+    /// The store's key of the entry.
+    pub(in crate::cache) key: Arc<str>,
+    pub(super) id: Id,
 }
+
+/// A poller's subscription to an entry, which stays for the next poller.
+pub(super) struct Subscription<'a>(pub(super) &'a Place, pub(super) Option<Watch>);
 
 /// Invalidates the computations of entries when a write begins, and again when this is dropped, after the write. Their results
 /// are still given to callers that wait already, but to no later ones.
@@ -102,30 +82,76 @@ impl Keyed for FillRequest {
 }
 
 impl InProcess {
-    /// Registers the computation of an entry that this process has claimed in the store.
-    pub(in crate::cache) fn begin(&self, key: Arc<str>) -> ComputePermit {
-        self.insert(&mut lock(&self.0.computations), key)
+    /// A place that waits for nobody, and for which nobody waits.
+    pub(in crate::cache) fn place(&self, key: impl Into<Arc<str>>) -> Place {
+        Place { in_process: self.clone(), key: key.into(), id: self.0.next_id.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// A right for which nobody waits, and that waits for nobody.
-    pub(in crate::cache) fn unshared(&self, key: &str) -> ComputePermit {
-        ComputePermit {
-            in_process: self.clone(),
-            key: key.into(),
-            outcome: watch::Sender::new(Progress::Running),
-            is_retry: false,
-        }
+    /// Begins to compute an entry that this process has claimed in the store.
+    pub(super) fn begin(&self, key: Arc<str>) -> Place {
+        let place = self.place(key);
+        place.change(|record| record.computation = Some(place.id));
+        place
     }
 
-    /// Returns the right to compute an entry, or the computation of the caller that has it. See [`ComputePermit::is_retry`].
-    pub(in crate::cache) fn try_join(&self, key: &str, is_retry: bool) -> Result<ComputePermit, RunningComputation> {
-        let mut computations = lock(&self.0.computations);
-        if let Some(outcome) = computations.get(key) {
-            return Err(RunningComputation(outcome.clone()));
+    /// Begins to compute an entry, or else to wait for the caller that does.
+    pub(in crate::cache) fn try_begin(&self, key: &str) -> Result<Place, Place> {
+        let place = self.place(key);
+        let running = place.change(|record| {
+            let running = Some(*record.computation.get_or_insert(place.id)).filter(|running| *running != place.id);
+            running.inspect(|running| record.join(place.id, Wants::Computation(*running)))
+        });
+        if running.is_none() { Ok(place) } else { Err(place) }
+    }
+
+    /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
+    pub(in crate::cache) fn listen(&self, key: &str) -> Place {
+        let place = self.place(key);
+        place.change(|record| record.join(place.id, Wants::SharedResult));
+        place
+    }
+
+    /// Records a pending fill of all these entries, unless one of them has one.
+    pub(in crate::cache) fn begin_fills(&self, keys: &[Arc<str>], deadline: Instant) -> bool {
+        let mut records = lock(&self.0.records);
+        let are_free = keys.iter().all(|key| records.get(key).is_none_or(|record| record.pending_fill.is_none()));
+        for key in keys.iter().filter(|_| are_free) {
+            records.entry(Arc::clone(key)).or_default().pending_fill = Some(deadline);
         }
-        let mut permit = self.insert(&mut computations, key.into());
-        permit.is_retry = is_retry;
-        Ok(permit)
+        self.0.count.store(records.len(), Ordering::Release);
+        are_free
+    }
+
+    pub(in crate::cache) fn end_fill(&self, key: &Arc<str>) {
+        self.change(key, Record::end_fill);
+    }
+
+    /// Begins to wait for the pending fill of an entry, if it has one. Also returns the fill's deadline.
+    pub(in crate::cache) fn await_fill(&self, key: &str) -> Option<(Place, Instant)> {
+        self.join_fill(key, lock(&self.0.records).get_mut(key)?)
+    }
+
+    /// The same for all entries with a prefix.
+    pub(in crate::cache) fn await_fills(&self, prefix: &str) -> Vec<(Place, Instant)> {
+        let mut records = lock(&self.0.records);
+        records
+            .iter_mut()
+            .filter(|(key, _)| key.starts_with(prefix))
+            .filter_map(|(key, record)| self.join_fill(key, record))
+            .collect()
+    }
+
+    fn join_fill(&self, key: &str, record: &mut Record) -> Option<(Place, Instant)> {
+        let (deadline, place) = (record.pending_fill?, self.place(key));
+        record.join(place.id, Wants::PendingFill);
+        Some((place, deadline))
+    }
+
+    /// Whether callers wait for the store, and have not read any reply yet.
+    pub(in crate::cache) fn awaits_first_reply(&self, key: &str) -> bool {
+        let is_new =
+            |Record { flight, .. }: &Record| flight.waiters > 0 && flight.claims_seen == 0 && flight.last_error.is_none();
+        lock(&self.0.records).get(key).is_some_and(is_new)
     }
 
     /// Invalidates the computations of entries that are about to be written, and those that begin before the returned guard is
@@ -139,78 +165,49 @@ impl InProcess {
         InvalidateComputations::begin(self, Written::All(key_prefix))
     }
 
-    fn is_empty(&self) -> bool {
+    pub(in crate::cache) fn is_empty(&self) -> bool {
         self.0.count.load(Ordering::Acquire) == 0
     }
 
-    fn insert(&self, computations: &mut HashMap<Arc<str>, OutcomeReceiver>, key: Arc<str>) -> ComputePermit {
-        let (outcome, receiver) = watch::channel(Progress::Running);
-        computations.insert(Arc::clone(&key), receiver);
-        self.update_count(computations);
-        ComputePermit { in_process: self.clone(), key, outcome, is_retry: false }
-    }
-
-    fn update_count(&self, computations: &HashMap<Arc<str>, OutcomeReceiver>) {
-        self.0.count.store(computations.len(), Ordering::Release);
-    }
-}
-
-impl RunningComputation {
-    /// Waits for the result; `None` if the caller has given up, so that another one can compute the value.
-    pub(in crate::cache) async fn outcome(&mut self) -> Option<ComputeOutcome> {
-        match &*self.0.wait_for(|progress| matches!(progress, Progress::Ended(_))).await.ok()? {
-            Progress::Ended(outcome) => outcome.clone(),
-            Progress::Running => None,
-        }
+    /// Performs a transition, and wakes the waiters that it names.
+    fn change<T>(&self, key: &Arc<str>, transition: impl FnOnce(&mut Record) -> T) -> T {
+        let mut records = lock(&self.0.records);
+        let record = records.entry(Arc::clone(key)).or_default();
+        let (result, woken) = (transition(record), std::mem::take(&mut record.woken));
+        let ended = record.is_empty().then(|| records.remove(key));
+        self.0.count.store(records.len(), Ordering::Release);
+        drop((records, ended));
+        woken.into_iter().for_each(Waker::wake);
+        result
     }
 }
 
-impl ComputePermit {
-    /// Gives the result to the callers in this process that wait for it. Later callers do not get it.
-    pub(in crate::cache) fn finish(&self, outcome: ComputeOutcome) {
-        self.unregister();
-        self.outcome.send_replace(Progress::Ended(Some(outcome)));
+impl Place {
+    pub(super) fn change<T>(&self, transition: impl FnOnce(&mut Record) -> T) -> T {
+        self.in_process.change(&self.key, transition)
     }
 
-    /// Passes the right to the next waiter, unless there is a result.
-    pub(in crate::cache) fn give_up(&self) {
-        self.unregister();
-        if matches!(*self.outcome.borrow(), Progress::Running) {
-            self.outcome.send_replace(Progress::Ended(None));
-        }
+    pub(in crate::cache) fn news(&self) -> impl Future<Output = News> {
+        poll_fn(|context| self.change(|record| record.news(self.id, context.waker())).map_or(Poll::Pending, Poll::Ready))
     }
 
-    /// The store's key of the entry.
-    pub(in crate::cache) fn key(&self) -> &str {
-        &self.key
-    }
-
-    pub(in crate::cache) fn shared_key(&self) -> Arc<str> {
-        Arc::clone(&self.key)
-    }
-
-    /// Whether callers wait for the result: the map has one receiver, and each of them another.
-    pub(in crate::cache) fn has_waiters(&self) -> bool {
-        self.outcome.receiver_count() > 1
-    }
-
-    fn unregister(&self) {
-        // The map has a receiver for as long as the computation is in it.
-        if self.outcome.is_closed() {
-            return;
-        }
-        let mut computations = lock(&self.in_process.0.computations);
-        // After an invalidation, the key may belong to another computation.
-        if computations.get(&self.key).is_some_and(|receiver| receiver.same_channel(&self.outcome.subscribe())) {
-            computations.remove(&self.key);
-            self.in_process.update_count(&computations);
-        }
+    /// Ends the computation. The callers that wait for it without the store get the result, and later callers do not.
+    pub(super) fn finish(&self, outcome: Option<ComputeOutcome>) {
+        self.change(|record| record.end_computation(self.id, outcome));
     }
 }
 
-impl Drop for ComputePermit {
+impl Drop for Place {
     fn drop(&mut self) {
-        self.unregister();
+        self.change(|record| record.leave(self.id));
+    }
+}
+
+impl Drop for Subscription<'_> {
+    fn drop(&mut self) {
+        if let Some(watch) = self.1.take() {
+            self.0.change(|record| record.flight.subscription.replace(watch));
+        }
     }
 }
 
@@ -225,12 +222,14 @@ impl<'a, T: Keyed> InvalidateComputations<'a, T> {
         if self.in_process.is_empty() {
             return;
         }
-        let mut computations = lock(&self.in_process.0.computations);
+        // A record that is empty now goes with the place of its computation.
+        let (mut records, forget) = (lock(&self.in_process.0.records), |record: &mut Record| record.computation = None);
         match self.written {
-            Written::Entries(written) => written.iter().for_each(|written| drop(computations.remove(written.key()))),
-            Written::All(key_prefix) => computations.retain(|key, _| !key.starts_with(key_prefix)),
+            Written::Entries(written) => written.iter().for_each(|written| _ = records.get_mut(written.key()).map(forget)),
+            Written::All(prefix) => {
+                records.iter_mut().filter(|(key, _)| key.starts_with(prefix)).for_each(|(_, record)| forget(record))
+            }
         }
-        self.in_process.update_count(&computations);
     }
 }
 
@@ -244,24 +243,23 @@ impl<T: Keyed> Drop for InvalidateComputations<'_, T> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use std::sync::Barrier;
+
     use futures_util::FutureExt as _;
 
     use super::*;
 
     impl InProcess {
         /// Returns the right to compute an entry, or the result of the caller that has it.
-        async fn join(&self, key: &str) -> Result<ComputePermit, ComputeOutcome> {
-            let mut is_retry = false;
+        async fn join(&self, key: &str) -> Result<Place, ComputeOutcome> {
             loop {
-                match self.try_join(key, is_retry) {
+                let waiter = match self.try_begin(key) {
                     Ok(permit) => return Ok(permit),
-                    Err(mut running) => {
-                        if let Some(outcome) = running.outcome().await {
-                            return Err(outcome);
-                        }
-                    }
+                    Err(waiter) => waiter,
+                };
+                if let News::Shared(outcome) = waiter.news().await {
+                    return Err(outcome);
                 }
-                is_retry = true;
             }
         }
     }
@@ -277,7 +275,7 @@ mod tests {
         let mut others: Vec<_> = (0..3).map(|_| Box::pin(all.join("a"))).collect();
         assert!(others.iter_mut().all(|other| other.now_or_never().is_none()));
         drop(all.join("b").await.unwrap());
-        permit.finish(value(1));
+        permit.finish(Some(value(1)));
         for other in others {
             assert_eq!(other.await.unwrap_err(), value(1));
         }
@@ -298,7 +296,7 @@ mod tests {
         drop(permit);
         let next = one.await.unwrap();
         assert!((&mut other).now_or_never().is_none());
-        next.finish(ComputeOutcome::Failed("no luck".to_owned()));
+        next.finish(Some(ComputeOutcome::Failed("no luck".to_owned())));
         assert_eq!(other.await.unwrap_err(), ComputeOutcome::Failed("no luck".to_owned()));
     }
 
@@ -316,7 +314,7 @@ mod tests {
             drop((these, whole));
             let after = all.join("cache:a").await.unwrap();
             drop(meanwhile);
-            before.finish(value(1));
+            before.finish(Some(value(1)));
             assert_eq!(waits.await.unwrap_err(), value(1), "it asked before the write");
             assert!(all.join("cache:a").now_or_never().is_none());
             drop(after);
@@ -332,5 +330,35 @@ mod tests {
         drop(writing);
         assert!(all.join("cache:b").now_or_never().is_none(), "another entry was written");
         drop(other);
+    }
+
+    const ROUNDS: usize = 2_000;
+
+    #[test]
+    fn flight_ends_when_its_last_waiters_leave_together() {
+        let flights = InProcess::default();
+        let (begin, together, end) = (Barrier::new(3), Barrier::new(2), Barrier::new(3));
+        let left = std::thread::scope(|scope| {
+            for _ in 0..2 {
+                scope.spawn(|| {
+                    for _ in 0..ROUNDS {
+                        // Waits until the round before was checked.
+                        begin.wait();
+                        let waiter = flights.listen("a");
+                        together.wait();
+                        drop(waiter);
+                        end.wait();
+                    }
+                });
+            }
+            let left = (0..ROUNDS).filter(|_| {
+                begin.wait();
+                end.wait();
+                lock(&flights.0.records).remove("a").is_some()
+            });
+            // Counted and not asserted: after a panic, the other threads would wait for the next round.
+            left.count()
+        });
+        assert_eq!(left, 0, "of {ROUNDS}");
     }
 }

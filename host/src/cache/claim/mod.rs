@@ -8,6 +8,7 @@ pub(super) mod in_process;
 pub(super) mod lease;
 pub(super) mod owner;
 pub(super) mod pending;
+pub(super) mod record;
 pub(super) mod recursion;
 mod term;
 pub(super) mod vacancy;

@@ -30,7 +30,7 @@ impl Vacancy {
     }
 
     fn computation_within(&self, outer: Option<Computation>) -> Computation {
-        let (store, keys) = (store_id(&self.cache.inner.store), ComputedKeys::One(self.permit.shared_key()));
+        let (store, keys) = (store_id(&self.cache.inner.store), ComputedKeys::One(self.place.key.clone()));
         Computation(Arc::new(ComputedEntries { store, keys, outer }))
     }
 }
@@ -66,7 +66,7 @@ fn store_id(store: &MeteredStore) -> usize {
 impl Computation {
     /// The computation of these entries of a cache by the current task.
     pub(in crate::cache) fn of_all(cache: &Cache, vacancies: &[Vacancy]) -> Self {
-        let keys = ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.permit.shared_key()).collect());
+        let keys = ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.place.key.clone()).collect());
         Self(Arc::new(ComputedEntries {
             store: store_id(&cache.inner.store),
             keys,

@@ -13,8 +13,9 @@ use tokio::time::Instant;
 
 use super::answer::{Answer, AnswerOptions, AnsweredClaim, Payload, millis_since};
 use super::failure_notice::{NOTICE_TIME, notice};
-use super::in_process::{ComputeOutcome, ComputePermit};
+use super::in_process::Place;
 use super::lease::ClaimLease;
+use super::record::ComputeOutcome;
 use crate::cache::Cache;
 use crate::cache::faults::is_outage;
 use crate::cache::freshness::EntryLifetime;
@@ -40,7 +41,9 @@ pub struct Vacancy {
     lease: Option<ClaimLease>,
     preconditions: Box<TagPreconditions>,
     /// The exclusive right to compute the value in this process.
-    pub(in crate::cache) permit: ComputePermit,
+    pub(in crate::cache) place: Place,
+    /// Whether its caller has waited for another computation, which ended without a value.
+    pub(in crate::cache) is_retry: bool,
 }
 
 /// How much of an error's text is stored, in bytes.
@@ -54,13 +57,13 @@ impl Vacancy {
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let preconditions = Box::new(TagPreconditions { began: Some(now), known });
-        let permit = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key));
-        Self { cache, lease: Some(lease), preconditions, permit }
+        let place = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key));
+        Self { cache, lease: Some(lease), preconditions, place, is_retry: false }
     }
 
     /// A vacancy that the store does not know about, because it is unavailable.
-    pub(in crate::cache) fn without_claim(cache: Cache, permit: ComputePermit) -> Self {
-        Self { cache, lease: None, preconditions: Box::default(), permit }
+    pub(in crate::cache) fn without_claim(cache: Cache, place: Place, is_retry: bool) -> Self {
+        Self { cache, lease: None, preconditions: Box::default(), place, is_retry }
     }
 
     #[cfg(feature = "component")]
@@ -195,21 +198,20 @@ impl Vacancy {
     async fn not_stored(&self, value: Bytes, tags: &[String], error: &Error) {
         let Ok(value) = check_cbor(&self.cache.inner.pipeline.stages, value).await else { return self.not_shared(error) };
         self.cache.count_not_stored(error);
-        self.permit.finish(ComputeOutcome::Value(value.clone()));
-        let (flights, key) = (&self.cache.inner.ongoing.flights, self.permit.key());
+        self.place.finish(Some(ComputeOutcome::Value(value.clone())));
         // A store that does not answer is not asked again: its waiters find that out themselves.
         let is_away = is_outage(error) && error.is_transient();
-        if !is_away && flights.has_waiters(key) && self.is_current(tags).await == Ok(true) {
-            flights.share(key, ComputeOutcome::Value(value));
+        if !is_away && self.place.change(|record| record.flight.waiters > 0) && self.is_current(tags).await == Ok(true) {
+            self.place.change(|record| record.share_in_flight(ComputeOutcome::Value(value)));
         }
     }
 
     /// Counts a value that can be neither stored nor passed on. The waiters in this process compute theirs at once, not in turn.
     pub(crate) fn not_shared(&self, error: &Error) {
         self.cache.count_not_stored(error);
-        self.permit.finish(ComputeOutcome::Unshareable);
+        self.place.finish(Some(ComputeOutcome::Unshareable));
         if self.lease.as_ref().is_some_and(|lease| !lease.has_ended()) {
-            self.cache.inner.ongoing.flights.share(self.permit.key(), ComputeOutcome::Unshareable);
+            self.place.change(|record| record.share_in_flight(ComputeOutcome::Unshareable));
         }
     }
 
@@ -225,7 +227,7 @@ impl Vacancy {
         // The value can come from a guest, and is passed on to other callers.
         let checked = check_cbor(&self.cache.inner.pipeline.stages, value.clone());
         let value = checked.await.map_err(|why| Invalid::Cbor { what: "value", why })?;
-        self.permit.finish(ComputeOutcome::Value(value));
+        self.place.finish(Some(ComputeOutcome::Value(value)));
         Ok(())
     }
 
@@ -282,7 +284,7 @@ impl Vacancy {
         if let Some(lease) = self.lease.as_ref() {
             lease.release();
         }
-        self.permit.give_up();
+        self.place.finish(None);
     }
 
     /// Records a failure if the settings have a pause for it. Returns false if the claim was void, and the stale entry.
@@ -337,7 +339,7 @@ impl Vacancy {
 
     /// Gives the failure to the callers in all processes that wait for the value, unless this was the first attempt.
     pub(in crate::cache) async fn fail_waiters(&self, why: &str) {
-        if !self.permit.is_retry {
+        if !self.is_retry {
             return;
         }
         self.share_failure(why);
@@ -354,12 +356,12 @@ impl Vacancy {
             Ok(true) => lease.end(),
             Err(error) => tracing::debug!(cache = self.cache.name(), %error, "other processes do not learn of a failure"),
         }
-        self.cache.inner.ongoing.flights.share(&lease.key, ComputeOutcome::Failed(truncate(why).to_owned()));
+        self.place.change(|record| record.share_in_flight(ComputeOutcome::Failed(truncate(why).to_owned())));
     }
 
     /// Gives the failure to the callers in this process that wait for the value while the store is unavailable.
     fn share_failure(&self, why: &str) {
-        self.permit.finish(ComputeOutcome::Failed(truncate(why).to_owned()));
+        self.place.finish(Some(ComputeOutcome::Failed(truncate(why).to_owned())));
     }
 
     /// Has the store refuse claims of the entry for a while. Meanwhile it serves the stale value if there is one, or else the
@@ -416,7 +418,7 @@ impl Cache {
                 continue;
             }
             let Ok(lifetime) = lifetime().map_err(|error| *result = Err(error)) else { continue };
-            if (vacancy.lease.is_none() || vacancy.permit.has_waiters())
+            if (vacancy.lease.is_none() || vacancy.place.change(|record| record.has_waiters_of(vacancy.place.id)))
                 && let Err(error) = vacancy.share_value(value).await
             {
                 *result = Err(error);

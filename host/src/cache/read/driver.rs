@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::HashSet;
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::{BoxFuture, FutureExt as _, join, join_all};
 use tokio::time::Instant;
 
 use super::delivery::Delivery;
@@ -19,9 +19,10 @@ use super::rules::{Action, End, Event, Progress, Purpose, Rules};
 use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
 use crate::cache::claim::ask::{ClaimReply, Claimant, Expected, Question};
 use crate::cache::claim::flights::FlightOutcome;
-use crate::cache::claim::in_process::{ComputeOutcome, ComputePermit, RunningComputation};
+use crate::cache::claim::in_process::Place;
 use crate::cache::claim::lease::ClaimLease;
 use crate::cache::claim::pending::{ClaimGuard, Refresh};
+use crate::cache::claim::record::{ComputeOutcome, News};
 use crate::cache::freshness::Freshness;
 use crate::cache::key::KeyParts;
 use crate::cache::metrics::WaitOutcome;
@@ -108,7 +109,7 @@ enum Held {
     Guard(Box<ClaimGuard>),
     Lease(ClaimLease),
     Vacancy(Vacancy),
-    Running(RunningComputation),
+    Waiter(Place),
 }
 
 /// The actions that are performed together. The first step that any entry needs is the next one.
@@ -222,7 +223,7 @@ impl Cache {
     pub(super) fn read_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Outcome<T>, Error> {
         match self.entry(self.rules(purpose, 1), "", Err(error)).1.progress.into_action() {
             Action::End(End::Error(error)) => Err(error),
-            _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.ongoing.in_process.unshared("")))),
+            _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.ongoing.in_process.place(""), false))),
         }
     }
 
@@ -296,10 +297,10 @@ impl Cache {
     }
 
     /// A vacancy that the store does not know about.
-    fn unclaimed(&self, permit: ComputePermit) -> Vacancy {
+    fn unclaimed(&self, place: Place, is_retry: bool) -> Vacancy {
         Fallback::ComputeWithoutStore.count();
         self.inner.metrics.computed_without_store();
-        Vacancy::without_claim(self.clone(), permit)
+        Vacancy::without_claim(self.clone(), place, is_retry)
     }
 }
 
@@ -687,7 +688,7 @@ impl<'a, 'n> Call<'a, 'n> {
                 }
                 (Held::Lease(lease), Ok(tags)) => {
                     let mut vacancy = Vacancy::new(cache.clone(), lease, tags);
-                    vacancy.permit.is_retry = self.rules.is_retry;
+                    vacancy.is_retry = self.rules.is_retry;
                     self.report(position, Event::Ready, Held::Vacancy(vacancy));
                 }
                 (_, Err(error)) => self.report(position, Event::Failed(error.clone()), Held::Nothing),
@@ -716,11 +717,11 @@ impl<'a, 'n> Call<'a, 'n> {
                     }
                 }
                 Action::UseShared(value) => self.take_value(position, value).await.unwrap_or_else(unreadable),
-                Action::BeginHere { is_retry } => match in_process.try_join(key, is_retry) {
-                    Ok(permit) => (Event::Ready, Held::Vacancy(cache.unclaimed(permit))),
-                    Err(running) => (Event::Busy, Held::Running(running)),
+                Action::BeginHere { is_retry } => match in_process.try_begin(key) {
+                    Ok(place) => (Event::Ready, Held::Vacancy(cache.unclaimed(place, is_retry))),
+                    Err(place) => (Event::Busy, Held::Waiter(place)),
                 },
-                Action::BeginUnshared => (Event::Ready, Held::Vacancy(cache.unclaimed(in_process.unshared(key)))),
+                Action::BeginUnshared => (Event::Ready, Held::Vacancy(cache.unclaimed(in_process.place(key), false))),
                 _ => continue,
             };
             self.report(position, event, held);
@@ -748,8 +749,8 @@ impl<'a, 'n> Call<'a, 'n> {
         for position in 0..self.entries.len() {
             let Some((name, _, Action::WaitHere)) = self.at(position) else { continue };
             let mut outcome = None;
-            if let Held::Running(mut running) = self.take_held(position) {
-                let running = pin!(running.outcome());
+            if let Held::Waiter(place) = self.take_held(position) {
+                let running = pin!(place.news().map(News::into_shared));
                 outcome = tokio::select! {
                     biased;
                     closed = cache.inner.store.closed() => return Err(closed),
@@ -770,16 +771,16 @@ impl<'a, 'n> Call<'a, 'n> {
         // happens a few times only, in whichever order they end.
         let chosen = if self.rules.is_alone { 0 } else { usize::try_from(random() % self.keys.len().max(1) as u64).unwrap_or(0) };
         let Some((name, key, &Action::Wait(expected))) = self.at(chosen) else { return };
-        let (cache, flights, began) = (self.cache, &self.cache.inner.ongoing.flights, Instant::now());
+        let (cache, began) = (self.cache, Instant::now());
         let mut listeners = Vec::new();
         for (position, key) in self.keys.iter().enumerate().filter(|(position, _)| *position != chosen) {
-            listeners.push((position, flights.listen(key)));
+            listeners.push((position, cache.inner.ongoing.in_process.listen(key)));
         }
         let claimant = self.claimant();
         let waited = async {
             let until = deadline.unwrap_or_else(|| after(began, MAX_TIME));
-            let wait = pin!(flights.wait(claimant, key, until, deadline.is_some(), expected));
-            watch(EntryWaiter::in_flight(cache, name), began, wait).await
+            let wait = pin!(claimant.wait(key, until, deadline.is_some(), expected));
+            watch(EntryWaiter::in_flight(cache, name, key), began, wait).await
         };
         match waited.await {
             Ok(outcome) => {
@@ -806,7 +807,7 @@ impl<'a, 'n> Call<'a, 'n> {
         }
         // A value that the store does not keep is passed on once, to those that wait at that moment.
         for (position, listener) in listeners {
-            if let Some(outcome) = listener.shared() {
+            if let Some(outcome) = listener.news().now_or_never().and_then(News::into_shared) {
                 self.report(position, Event::Shared(outcome), Held::Nothing);
             }
         }
@@ -814,8 +815,7 @@ impl<'a, 'n> Call<'a, 'n> {
 
     /// After a wait has given a vacancy, reads the other entries again. The same computation can then cover those that are free.
     fn read_others_again(&mut self) {
-        let is_retry =
-            |entry: &Entry<'_>| if let Held::Vacancy(vacancy) = &entry.held { Some(vacancy.permit.is_retry) } else { None };
+        let is_retry = |entry: &Entry<'_>| if let Held::Vacancy(vacancy) = &entry.held { Some(vacancy.is_retry) } else { None };
         let Some(is_retry) = self.entries.iter().find_map(is_retry) else { return };
         self.rules.is_retry = is_retry;
         for position in self.positions(|action| matches!(action, Action::Wait(_))) {

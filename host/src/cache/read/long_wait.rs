@@ -13,25 +13,26 @@ pub(super) struct EntryWaiter<'a> {
     cache: &'a Cache,
     /// The caller's key.
     name: &'a str,
-    /// For how long the call may be a plain miss, which needs no timer.
-    grace: Duration,
+    /// The store's key, if the call waits in a flight.
+    flight: Option<&'a str>,
 }
 
 impl<'a> EntryWaiter<'a> {
     /// A caller that joins a flight, as each miss does. A flight wakes its waiters after some seconds, to check on the one that polls.
-    pub(super) fn in_flight(cache: &'a Cache, name: &'a str) -> Self {
-        Self { cache, name, grace: Duration::from_secs(1) }
+    pub(super) fn in_flight(cache: &'a Cache, name: &'a str, key: &'a str) -> Self {
+        Self { cache, name, flight: Some(key) }
     }
 
     /// A caller that waits for a computation in this process.
     pub(super) fn in_process(cache: &'a Cache, name: &'a str) -> Self {
-        Self { cache, name, grace: Duration::ZERO }
+        Self { cache, name, flight: None }
     }
 }
 
 impl Waiter for EntryWaiter<'_> {
     fn is_waiting(&self, began: Instant) -> bool {
-        began.elapsed() >= self.grace
+        // A plain miss needs no timer.
+        self.flight.is_none() || began.elapsed() >= Duration::from_secs(1)
     }
 
     fn count(&self) -> RaisedGauge {
@@ -41,13 +42,16 @@ impl Waiter for EntryWaiter<'_> {
     fn warn(&self, waited: Duration) {
         let (tenant, cache, key) = (self.cache.tenant(), self.cache.name(), self.name);
         if self.cache.inner.warnings.long_waits.admit(tenant, &format!("{cache}:{key}"), Instant::now()) {
-            tracing::warn!(
-                tenant,
-                cache,
-                key,
-                ?waited,
-                "still waiting for a value: the store is away, or another caller's computation is slow or needs an entry of this caller"
-            );
+            // A silent store would have caused an error by now.
+            let inner = &self.cache.inner;
+            let is_late = inner.store.free.response_timeout().is_some_and(|timeout| waited / 2 > timeout)
+                && self.flight.is_some_and(|key| inner.ongoing.in_process.awaits_first_reply(key));
+            let why = if is_late {
+                "this process is late, and has not asked the store or read its reply yet"
+            } else {
+                "the store is away, or another caller's computation is slow or needs an entry of this caller"
+            };
+            tracing::warn!(tenant, cache, key, ?waited, "still waiting for a value: {why}");
         }
     }
 }

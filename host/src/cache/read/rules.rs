@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::cache::claim::ask::Expected;
 use crate::cache::claim::failure_notice::is_notice;
-use crate::cache::claim::in_process::ComputeOutcome;
+use crate::cache::claim::record::ComputeOutcome;
 use crate::cache::faults::{is_full, is_mistake, is_outage, is_refusal};
 use crate::cache::freshness::{Freshness, freshness_at};
 use crate::clock::Wait;

@@ -54,7 +54,7 @@ async fn single_flight_computes_once_for_all_waiters() {
     assert_eq!(values, [7; 128]);
     assert_eq!(computed.load(Ordering::Relaxed), 1);
     for cache in &caches {
-        assert_eq!(cache.inner.ongoing.flights.len(), 0);
+        assert!(cache.inner.ongoing.in_process.is_empty());
         assert_eq!(cache.get::<u8>("a").await.unwrap(), Some(7));
         assert_eq!(cache.ttl("a").await.unwrap(), Ttl::Persistent);
     }
@@ -152,7 +152,7 @@ async fn stalled_waiter_does_not_block_the_others_for_long() {
     let next = timeout(10 * SECOND, next).await.unwrap().unwrap();
     assert!(next.fill(&2, None).await.unwrap());
     drop(left);
-    assert_eq!(here.inner.ongoing.flights.len(), 0);
+    assert!(here.inner.ongoing.in_process.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,7 +167,7 @@ async fn dropped_lookups_leave_nothing_behind() {
     let kept = vacancy(&there, Duration::ZERO).await;
     let waits: Vec<_> = (0..10).map(|_| Box::pin(timeout(SECOND, here.lookup::<u8>("a", LONG)))).collect();
     assert!(join_all(waits).await.iter().all(Result::is_err));
-    assert_eq!(here.inner.ongoing.flights.len(), 0);
+    assert!(here.inner.ongoing.in_process.is_empty());
     drop(kept);
     there.inner.ongoing.claims.wait_idle().await;
     vacancy(&here, Duration::ZERO).await;
