@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{unconstrained, yield_now};
+use tokio::task::unconstrained;
 use tokio::time::sleep;
 
 /// How many requests of a lane are on their way at most.
@@ -51,9 +51,6 @@ struct Shared {
     /// Rises when a turn ends, or a waiter is woken and polled. New callers do not show that the earlier ones run.
     moves: AtomicU64,
     is_watched: AtomicBool,
-    /// The turns were reset, and no caller has been polled a second time since. A task that is still starting callers would otherwise
-    /// get new turns at each reset, and its claims would expire before it reads their replies.
-    is_reset: AtomicBool,
     round: Mutex<Round>,
 }
 
@@ -89,17 +86,14 @@ struct Watchdog(Option<Arc<Shared>>);
 
 impl Default for Backlog {
     fn default() -> Self {
-        let (waiters, moves, is_watched, is_reset, round) = Default::default();
-        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched, is_reset, round }))
+        let (waiters, moves, is_watched, round) = Default::default();
+        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched, round }))
     }
 }
 
 impl Backlog {
     /// A turn for this many requests, if one is free.
     pub(crate) fn free_turn(&self, requests: usize) -> Option<Turn<'_>> {
-        if self.0.is_reset.load(Relaxed) {
-            return None;
-        }
         Some(self.0.begin(self.0.turns().try_acquire_many_owned(turns_of(requests)).ok()?))
     }
 
@@ -116,11 +110,6 @@ impl Backlog {
     pub(crate) async fn turn(&self, requests: usize, barrier: impl Barrier) -> Turn<'_> {
         let _waiter = Waiter::join(&self.0);
         loop {
-            if self.0.is_reset.load(Relaxed) {
-                yield_now().await;
-                self.0.is_reset.store(false, Relaxed);
-                self.0.moves.fetch_add(1, Relaxed);
-            }
             // In this order, so that a watchdog which ends in between wakes this caller.
             let turns = self.0.turns();
             if !self.0.is_watched.swap(true, SeqCst) {
@@ -193,7 +182,6 @@ impl Shared {
 
     /// Writes off the turns that were given, and wakes all waiters. Those that are polled ask again.
     fn start_anew(&self) {
-        self.is_reset.store(true, Relaxed);
         let before = std::mem::replace(&mut *self.turns.write().unwrap_or_else(PoisonError::into_inner), all_turns());
         before.close();
     }
@@ -282,20 +270,6 @@ mod tests {
             drop(backlog.turn(1, answered).await);
         }
         assert!(began.elapsed() <= 3 * STALL, "{:?}", began.elapsed());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn backlog_keeps_its_bound_while_a_slow_task_starts_its_callers() {
-        let (backlog, mut turns, mut waiting) = (Backlog::default(), Vec::new(), Vec::new());
-        for _ in 0..10 * CALLS {
-            let mut call = Box::pin(backlog.turn(usize::MAX, answered));
-            match backlog.free_turn(usize::MAX).or_else(|| call.as_mut().now_or_never()) {
-                Some(turn) => turns.push(turn),
-                None => waiting.push(call),
-            }
-            sleep(STALL).await;
-        }
-        assert_eq!(turns.len(), CALLS as usize);
     }
 
     #[tokio::test(start_paused = true)]
