@@ -1,5 +1,7 @@
 //! What only the HTTP cache needs of a cache.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use super::claim::ask::{ClaimReply, Claimant, Question};
@@ -33,7 +35,8 @@ impl Cache {
     /// it.
     pub(crate) async fn claim_early(&self, key: &str, content: Option<&[u8]>, began: Instant) -> Result<Option<Vacancy>, Error> {
         let key = self.stored_key((key, self.parse_content(content)?.as_ref())).await?;
-        match Claimant::of(self).claim(&key, Question { early: u64::MAX, ..Question::default() }).await? {
+        let claimant = Claimant { cache: self, memory: None, patience: Duration::ZERO };
+        match claimant.claim(&key, Question { early: u64::MAX, ..Question::default() }).await? {
             ClaimReply::Claimed(lease) => Ok(Some(Vacancy::new(self.clone(), lease, &self.hold_tags().await?).begun_at(began))),
             _ => Ok(None),
         }

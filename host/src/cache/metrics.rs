@@ -25,7 +25,7 @@
 //!   - `claim`: no value, because the caller is to compute it.
 //!   - `outage_copy`: an old copy in this process, because the store was unavailable.
 //!   - `outage_compute`: no value, because the store was unavailable. It is computed in this process, and not stored.
-//! - `outcome` of a fill: `stored`; `void`, because the entry was deleted or set meanwhile.
+//! - `outcome` of a fill: `stored`; `void`, because the entry was deleted or set meanwhile, or the claim had expired.
 //! - `outcome` of a wait: `filled`; `vacant`, because it became the caller's turn to compute the value; `busy`, because the wait
 //!   was over.
 //! - `stage`: `identity`, `serializer` or `compressor`, if that stage failed; `store`, if it was unavailable or full; `corrupt`,
@@ -83,60 +83,22 @@ pub fn describe() {
     }
 }
 
-/// The calls that are timed.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Operation {
-    Get,
-    GetMany,
-    Set,
-    SetMany,
-    Exists,
-    Ttl,
-    Delete,
-    DeleteMany,
-    DeletePattern,
-    Clear,
-    Lookup,
-    Fill,
-    InvalidateTag,
-    LookupMany,
-    FillMany,
-    Revise,
-    Commit,
-    Take,
-    Peek,
-    Reset,
-    Increment,
-    Touch,
-    SetIfAbsent,
+macro_rules! operations {
+    ($($operation:ident $name:literal),*) => {
+        /// The calls that are timed.
+        #[derive(Debug, Clone, Copy)]
+        pub(super) enum Operation { $($operation),* }
+
+        const OPERATIONS: [&str; [$($name),*].len()] = [$($name),*];
+    };
 }
 
-/// In the order of [`Operation`].
-const OPERATIONS: [&str; 23] = [
-    "get",
-    "get_many",
-    "set",
-    "set_many",
-    "exists",
-    "ttl",
-    "delete",
-    "delete_many",
-    "delete_pattern",
-    "clear",
-    "lookup",
-    "fill",
-    "invalidate_tag",
-    "lookup_many",
-    "fill_many",
-    "revise",
-    "commit",
-    "take",
-    "peek",
-    "reset",
-    "increment",
-    "touch",
-    "set_if_absent",
-];
+operations! {
+    Get "get", GetMany "get_many", Set "set", SetMany "set_many", Exists "exists", Ttl "ttl", Delete "delete",
+    DeleteMany "delete_many", DeletePattern "delete_pattern", Clear "clear", Lookup "lookup", Fill "fill",
+    InvalidateTag "invalidate_tag", LookupMany "lookup_many", FillMany "fill_many", Revise "revise", Commit "commit",
+    Take "take", Peek "peek", Reset "reset", Increment "increment", Touch "touch", SetIfAbsent "set_if_absent"
+}
 
 impl Operation {
     pub(super) fn name(self) -> &'static str {

@@ -474,7 +474,9 @@ impl Cache {
 
     /// What a call on all entries does first.
     async fn wait_for_fills(&self) {
-        pending_fills::wait_for(self.inner.ongoing.in_process.await_fills(&self.inner.pipeline.key_prefix)).await;
+        if !self.inner.ongoing.fills.is_empty() {
+            pending_fills::wait_for(self.inner.ongoing.in_process.await_fills(&self.inner.pipeline.key_prefix)).await;
+        }
     }
 
     async fn stored_keys<'k>(&self, keys: impl Iterator<Item = KeyParts<'k>>) -> Result<Vec<String>, Error> {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use futures_util::FutureExt as _;
-use futures_util::stream::{FuturesOrdered, StreamExt as _};
+use futures_util::stream::{self, FuturesOrdered, StreamExt as _};
 
 /// Futures that begin when they are added, and whose results come in the order in which they were added. A `FuturesOrdered` alone
 /// polls nothing before its first result is awaited.
@@ -25,6 +25,11 @@ impl<F: Future> OrderedFutures<F> {
     pub(super) async fn send(&mut self, request: F) {
         self.push(request);
         tokio::task::yield_now().await;
+    }
+
+    /// All further results.
+    pub(super) async fn all(self) -> Vec<F::Output> {
+        stream::iter(self.done).chain(self.running).collect().await
     }
 
     /// The next result; `None` after the last one.

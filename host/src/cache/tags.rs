@@ -4,12 +4,12 @@
 //! reader compares the generations, and deletes an entry that is out of date: see [`crate::envelope`]. A value is only stored if
 //! none of its tags was invalidated since its computation began.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, try_join};
+use futures_util::future::try_join;
 use tokio::time::Instant;
 
 use super::Cache;
@@ -45,17 +45,7 @@ pub(super) struct TagSnapshot {
 }
 
 /// The present generations of some tags.
-pub(super) struct TagStates<'t> {
-    positions: HashMap<&'t str, usize>,
-    states: Vec<Option<Bytes>>,
-}
-
-/// The tags with which computed values are to be set, and the others that were known when the computations began.
-pub(super) struct TagCheck<'t> {
-    names: &'t [String],
-    pub(super) snapshot: TagSnapshot,
-    others: TagStates<'t>,
-}
+pub(super) struct TagStates<'t>(BTreeMap<&'t str, Option<Bytes>>);
 
 impl Cache {
     /// The same cache, which gives these tags to all entries that it sets, including those that the vacancies of its lookups
@@ -130,43 +120,20 @@ impl Cache {
 
     /// Returns an entry unless it was invalidated by a tag, in which case it is deleted.
     pub(super) async fn validate(&self, key: &str, stored: Option<Bytes>) -> Result<Option<Bytes>, Error> {
-        match stored {
-            // Boxed, so that reads of entries without tags do not reserve room for this future.
-            Some(stored) if self.has_envelope() && is_tagged(&stored) => Box::pin(self.validate_tagged(key, stored)).await,
-            stored => Ok(stored),
-        }
-    }
-
-    async fn validate_tagged(&self, key: &str, stored: Bytes) -> Result<Option<Bytes>, Error> {
-        if self.any_invalidated(&tags(&stored)).await? {
-            delete_invalidated(&self.inner.store, key, &stored).await;
-            return Ok(None);
-        }
-        Ok(Some(stored))
-    }
-
-    /// [`Cache::validate`] for many entries.
-    pub(super) async fn validate_many(
-        &self,
-        keys: &[String],
-        mut stored: Vec<Option<Bytes>>,
-    ) -> Result<Vec<Option<Bytes>>, Error> {
-        if !self.has_envelope() {
+        let Some(tagged) = stored.as_ref().filter(|stored| self.has_envelope() && is_tagged(stored)) else { return Ok(stored) };
+        // Boxed, so that reads of entries without tags do not reserve room for this future.
+        if !Box::pin(self.is_invalidated(tagged)).await? {
             return Ok(stored);
         }
-        let tagged: Vec<_> = stored.iter().map(|stored| stored.as_deref().map(tags).unwrap_or_default()).collect();
-        let states = self.tag_states(&self.inner.store, tagged.iter().flatten()).await?;
-        if states.is_empty() {
-            return Ok(stored);
+        self.delete_invalidated(key, tagged.clone()).await;
+        Ok(None)
+    }
+
+    /// Deletes an invalidated entry, so that its next reader does not have to check its tags.
+    pub(super) async fn delete_invalidated(&self, key: &str, stored: Bytes) {
+        if let Err(error) = self.inner.store.discard(key, &stored).await {
+            tracing::debug!(key, %error, "an invalidated entry could not be deleted: its next reader tries again");
         }
-        let mut invalidated = Vec::new();
-        for ((key, stored), tags) in keys.iter().zip(&mut stored).zip(&tagged) {
-            if !tags.iter().all(|tag| states.is_current(tag)) {
-                invalidated.extend(stored.take().map(|stored| (key, stored)));
-            }
-        }
-        join_all(invalidated.iter().map(|(key, stored)| delete_invalidated(&self.inner.store, key, stored))).await;
-        Ok(stored)
     }
 
     /// Whether an entry was invalidated by a tag.
@@ -181,20 +148,19 @@ impl Cache {
     }
 
     /// Reads the present generations of these tags, each once.
-    async fn tag_states<'t>(
+    pub(super) async fn tag_states<'t>(
         &self,
         store: &MeteredStore,
         tags: impl IntoIterator<Item = &'t Tag>,
     ) -> Result<TagStates<'t>, Error> {
-        let (mut positions, mut keys) = (HashMap::new(), Vec::new());
-        for tag in tags {
-            positions.entry(tag.name.as_str()).or_insert_with(|| {
-                keys.push(tag_key(&self.inner.pipeline.key_prefix, &tag.name));
-                keys.len() - 1
-            });
+        let mut states = BTreeMap::new();
+        states.extend(tags.into_iter().map(|tag| (tag.name.as_str(), None)));
+        let keys: Vec<_> = states.keys().map(|name| tag_key(&self.inner.pipeline.key_prefix, name)).collect();
+        if !keys.is_empty() {
+            let read = store.get_many(&keys).await?;
+            states.values_mut().zip(read).for_each(|(state, read)| *state = read);
         }
-        let states = if keys.is_empty() { Vec::new() } else { store.get_many(&keys).await? };
-        Ok(TagStates { positions, states })
+        Ok(TagStates(states))
     }
 
     /// Reads the state of these tags, for values that are kept for this long. A tag without a generation gets one.
@@ -256,31 +222,28 @@ impl Cache {
             return Ok(Some(Arc::default()));
         }
         let others = preconditions.tags_except(names).collect();
-        let check = self.tag_check(&self.inner.store, names, kept, others).await?;
-        Ok(check.allows(preconditions).then_some(check.snapshot.tags))
+        let (snapshot, others) = self.read_tags(&self.inner.store, names, kept, others).await?;
+        Ok(preconditions.hold(names, &snapshot, &others).then_some(snapshot.tags))
     }
 
     /// Reads the tags with these `names`, for values that are kept for this long, and the `others` at the same time.
-    pub(super) async fn tag_check<'t>(
+    pub(super) async fn read_tags<'t>(
         &self,
         store: &MeteredStore,
-        names: &'t [String],
+        names: &[String],
         kept: Option<Millis>,
         others: Vec<&'t Tag>,
-    ) -> Result<TagCheck<'t>, Error> {
-        let (snapshot, others) = try_join(self.tag_snapshot_at(store, names, kept), self.tag_states(store, others)).await?;
-        Ok(TagCheck { names, snapshot, others })
-    }
-}
-
-impl TagCheck<'_> {
-    /// Whether no tag was invalidated during the computation.
-    pub(super) fn allows(&self, preconditions: &TagPreconditions) -> bool {
-        self.snapshot.satisfies(preconditions) && preconditions.tags_except(self.names).all(|tag| self.others.is_current(tag))
+    ) -> Result<(TagSnapshot, TagStates<'t>), Error> {
+        try_join(self.tag_snapshot_at(store, names, kept), self.tag_states(store, others)).await
     }
 }
 
 impl TagPreconditions {
+    /// Whether no tag was invalidated during the computation. `snapshot` has those with these names.
+    pub(super) fn hold(&self, names: &[String], snapshot: &TagSnapshot, others: &TagStates<'_>) -> bool {
+        snapshot.satisfies(self) && self.tags_except(names).all(|tag| others.is_current(tag))
+    }
+
     /// The known tags other than these.
     pub(super) fn tags_except<'t>(&'t self, names: &'t [String]) -> impl Iterator<Item = &'t Tag> {
         self.known.iter().filter(|tag| !names.contains(&tag.name))
@@ -299,14 +262,9 @@ impl TagSnapshot {
 }
 
 impl TagStates<'_> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.positions.is_empty()
-    }
-
     /// Whether a tag still has the generation that an entry records. The tag must be one of those that were read.
     pub(super) fn is_current(&self, tag: &Tag) -> bool {
-        let state = self.positions.get(tag.name.as_str()).and_then(|position| self.states.get(*position));
-        is_current(tag, state.and_then(Option::as_deref))
+        is_current(tag, self.0.get(tag.name.as_str()).and_then(Option::as_deref))
     }
 }
 
@@ -323,13 +281,6 @@ fn is_unchanged(version: TagVersion, known: Option<Generation>, began: Option<Du
 /// Whether a tag still has the generation that an entry records.
 fn is_current(tag: &Tag, state: Option<&[u8]>) -> bool {
     state.is_some_and(|state| TagState::read(state).generation == Some(tag.generation))
-}
-
-/// Deletes an invalidated entry, so that its next reader does not have to check its tags.
-async fn delete_invalidated(store: &MeteredStore, key: &str, stored: &Bytes) {
-    if let Err(error) = store.discard(key, stored).await {
-        tracing::debug!(key, %error, "an invalidated entry could not be deleted: its next reader tries again");
-    }
 }
 
 #[cfg(test)]

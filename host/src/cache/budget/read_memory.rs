@@ -17,7 +17,7 @@ use crate::account::Account;
 use crate::cache::Cache;
 use crate::cache::pipeline::stage_id;
 use crate::envelope::{EntryOrigin, StageId};
-use crate::error::{Error, Limit, StageKind};
+use crate::error::{Limit, StageKind};
 use crate::stage::builtin::Lz4Stage;
 use crate::stage::largest_payload;
 
@@ -437,7 +437,7 @@ mod tests {
         let one = cache.guest_lookup("a", second).await.unwrap();
         assert!(matches!(one, Found::Vacant(_)));
         let other = cache.guest_lookup("b", second).await;
-        assert!(matches!(other, Err(Error::Limit(Limit::Count { .. }))));
+        assert!(matches!(other, Err(crate::Error::Limit(Limit::Count { .. }))));
         assert_eq!(free(memory(&cache)), 100);
         drop(one);
         assert!(matches!(cache.guest_lookup("b", second).await.unwrap(), Found::Vacant(_)));

@@ -13,7 +13,7 @@ use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
 use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::pipeline::EncodedValue;
-use crate::cache::tags::TagPreconditions;
+use crate::cache::tags::{TagPreconditions, TagSnapshot};
 use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache};
 use crate::clock::{Millis, millis};
 use crate::envelope::{Digests, Envelope, Tag};
@@ -44,9 +44,11 @@ pub(in crate::cache) enum Payload<'a> {
 }
 
 /// What all answers of a call have in common.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(in crate::cache) struct AnswerOptions<'a> {
     pub(in crate::cache) tags: &'a [String],
+    /// Their state, if the call has read it at its beginning.
+    pub(in crate::cache) snapshot: Option<&'a TagSnapshot>,
     /// The longest time for which one of the entries is kept.
     pub(in crate::cache) kept: Option<Millis>,
     /// As what the request counts in metrics and traces, unless its call counts as a whole.
@@ -66,12 +68,19 @@ impl Cache {
         let (mut tags, mut outdated) = (Arc::default(), Vec::new());
         if !options.tags.is_empty() || !known.is_empty() {
             let payer = if is_prepaid { self.inner.store.prepaid() } else { self.inner.store.clone() };
+            let names = if options.snapshot.is_some() { &[] } else { options.tags };
             // Boxed here and below, so that a plain answer does not reserve room for these futures.
-            let check = Box::pin(self.tag_check(&payer, options.tags, options.kept, known)).await;
-            let check = check.inspect_err(|error| answers.iter_mut().for_each(|answer| *answer.result = Err(error.clone())))?;
-            let invalidated = answers.extract_if(.., |answer| !check.allows(answer.claim.preconditions()));
-            outdated.extend(invalidated.map(|answer| self.discard_answer(answer)));
-            tags = check.snapshot.tags;
+            let read = Box::pin(self.read_tags(&payer, names, options.kept, known)).await;
+            let (snapshot, others) =
+                read.inspect_err(|error| answers.iter_mut().for_each(|answer| *answer.result = Err(error.clone())))?;
+            let snapshot = options.snapshot.unwrap_or(&snapshot);
+            let invalidated =
+                answers.extract_if(.., |answer| !answer.claim.preconditions().hold(options.tags, snapshot, &others));
+            // The next caller computes these values from the present data.
+            outdated.extend(invalidated.map(|answer| async move {
+                *answer.result = self.abandon(&answer).await.map(|_| false).inspect(|_| self.end_claim(&answer, false));
+            }));
+            tags = Arc::clone(&snapshot.tags);
         }
         if answers.len() <= chunk_size {
             let requests = self.answer_requests(&mut answers, &tags).await;
@@ -94,8 +103,18 @@ impl Cache {
     /// One request for each answer whose result is no error afterwards.
     async fn answer_requests(&self, answers: &mut [Answer<'_>], tags: &[Tag]) -> Vec<FillRequest> {
         let mut requests = Vec::with_capacity(answers.len());
-        for answer in answers {
+        for answer in &mut *answers {
             *answer.result = self.answer_request(answer, tags).await.map(|request| requests.push(request)).map(|()| false);
+        }
+        // The quota admits a call's sets together, and the fills of vacancies one by one.
+        if answers.iter().all(|answer| answer.claim.lease().is_none())
+            && !requests.is_empty()
+            && let Err(error) = self.count_entries(requests.iter().map(|request| &request.entry))
+        {
+            for answer in answers {
+                *answer.result = Err(error.clone().into());
+            }
+            requests.clear();
         }
         requests
     }
@@ -117,7 +136,7 @@ impl Cache {
                 FillRequest { entry, replaces, due: None, kept: lifetime.kept }
             }
         };
-        self.count_entries(std::iter::once(&request.entry))?;
+        answer.claim.lease().map_or(Ok(()), |_| self.count_entries(std::iter::once(&request.entry)))?;
         Ok(FillRequest { replaces, ..request })
     }
 
@@ -155,11 +174,6 @@ impl Cache {
             }
         }
         join_all(refused).await;
-    }
-
-    /// Releases the claim, because a tag was invalidated. The next caller computes the value from the present data.
-    async fn discard_answer(&self, answer: Answer<'_>) {
-        *answer.result = self.abandon(&answer).await.map(|_| false).inspect(|_| self.end_claim(&answer, false));
     }
 
     async fn abandon(&self, answer: &Answer<'_>) -> Result<bool, Error> {

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::lease::ClaimLease;
+use super::record::ComputeOutcome;
 use crate::cache::Cache;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation};
 use crate::envelope::Claim;
@@ -23,8 +24,8 @@ pub(in crate::cache) struct Claimant<'a> {
     pub(in crate::cache) cache: &'a Cache,
     /// What the call can use for entries that arrive; `None`: without a limit.
     pub(in crate::cache) memory: Option<&'a Arc<ReadMemory>>,
-    /// Whether the call has come too late for a claim before. That proves that somebody polls it.
-    pub(in crate::cache) was_late: bool,
+    /// For how long its claims are renewed at least, while nobody polls it.
+    pub(in crate::cache) patience: Duration,
 }
 
 /// How entries are claimed.
@@ -62,16 +63,11 @@ pub(in crate::cache) enum ClaimReply {
     Busy(Duration),
     /// The entry has a value for which the caller has no memory now.
     TooLarge,
+    /// While the caller waited, a computation in this process had a result that the store does not keep.
+    Shared(ComputeOutcome),
 }
 
-/// For how long a claim is renewed for a caller that [was late](Claimant::was_late), until that caller has its vacancy.
-const LONG_PATIENCE: Duration = Duration::from_mins(10);
-
-impl<'a> Claimant<'a> {
-    pub(in crate::cache) fn of(cache: &'a Cache) -> Self {
-        Self { cache, memory: None, was_late: false }
-    }
-
+impl Claimant<'_> {
     /// Claims entries, and asks once more for those whose replies were lost. Dropping this releases the claims.
     pub(in crate::cache) async fn ask(self, keys: &[&str], question: Question<'_>) -> Vec<Result<ClaimReply, Error>> {
         let (mut replies, lost) = self.request(keys, question).await;
@@ -117,7 +113,7 @@ impl<'a> Claimant<'a> {
     async fn ask_again(self, lost: Vec<(usize, ClaimLease)>, question: Question<'_>, replies: &mut [Result<ClaimReply, Error>]) {
         let releases: Vec<_> = lost
             .into_iter()
-            .map(|(position, lease)| async move { lease.abandon(None).await.ok().map(|_| (position, Arc::clone(&lease.key))) })
+            .map(|(position, lease)| async move { lease.abandon(None).await.ok().map(|_| (position, lease.key.clone())) })
             .collect();
         let released: Vec<_> = join_all(releases).await.into_iter().flatten().collect();
         let keys: Vec<_> = released.iter().map(|(_, key)| &**key).collect();
@@ -133,16 +129,15 @@ impl<'a> Claimant<'a> {
 
     /// One request with a new claim. Also returns the claims whose connection broke, with their positions.
     async fn request(self, keys: &[&str], question: Question<'_>) -> (Vec<Result<ClaimReply, Error>>, Vec<(usize, ClaimLease)>) {
-        let (inner, mut lost) = (&self.cache.inner, Vec::new());
+        let mut lost = Vec::new();
         let request = match self.new_request(question) {
             Ok(request) => request,
             Err(error) => return (keys.iter().map(|_| Err(error.clone())).collect(), lost),
         };
         let may_be_stale = question.expected == Expected::Anything;
-        let leases: Vec<_> =
-            keys.iter().map(|key| ClaimLease::new(&inner.ongoing.claims, &inner.store, key, &request, may_be_stale)).collect();
+        let leases: Vec<_> = keys.iter().map(|key| ClaimLease::new(self.cache, key, &request, may_be_stale)).collect();
         // Three renewals, so the claim of a caller that nobody polls ends after two leases.
-        let patience = if self.was_late { LONG_PATIENCE } else { request.lease.duration() / 6 * 7 };
+        let patience = self.patience.max(request.lease.duration() / 6 * 7);
         let renew = |lease: &ClaimLease| {
             if request.cold {
                 lease.renew_for(patience, Instant::now());

@@ -5,56 +5,25 @@
 //! after a few seconds, if the poller is not polled by its runtime any longer. No caller depends on another one.
 
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ask::{ClaimReply, Claimant, Expected, Question};
 use super::in_process::{Place, Subscription};
-use super::lease::ClaimLease;
-use super::record::{ComputeOutcome, News, Record, Wants};
+use super::record::{News, Record, Wants};
 use crate::cache::fallbacks::count_poll;
 use crate::cache::faults::is_outage;
 use crate::clock::after;
 use crate::error::Error;
-use crate::store::{Store, Watch};
+use crate::store::Watch;
 use crate::util::backoff::{back_off, jittered, random};
-
-/// The result of a claim, or of waiting for a value.
-#[derive(Debug)]
-pub(in crate::cache) enum FlightOutcome {
-    /// The entry has a value.
-    Hit(Bytes),
-    /// This caller is to compute the value.
-    Claimed(ClaimLease),
-    /// The same, after it has waited for a computation that ended without a value.
-    Retry(ClaimLease),
-    /// A computation in this process has a result that the store does not keep.
-    Shared(ComputeOutcome),
-    /// Another caller is still computing it.
-    Busy,
-    /// The entry has a value for which this caller has no memory now.
-    TooLarge,
-}
-
-impl From<ClaimReply> for FlightOutcome {
-    fn from(reply: ClaimReply) -> Self {
-        match reply {
-            ClaimReply::Claimed(lease) => Self::Claimed(lease),
-            ClaimReply::Hit(stored) => Self::Hit(stored),
-            ClaimReply::Busy(_) => Self::Busy,
-            ClaimReply::TooLarge => Self::TooLarge,
-        }
-    }
-}
 
 /// The longest pause between two polls, in case no notification comes: a plain set sends none.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long the poller can do nothing before a substitute polls: longer than a pause and a reply of the store.
+/// How long the poller can do nothing before another waiter takes over: longer than a pause and a reply of the store.
 const POLLER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long after the end of a lease to poll, so that it has also ended on the store's clock.
@@ -63,39 +32,38 @@ const LEASE_MARGIN: Duration = Duration::from_millis(2);
 impl Claimant<'_> {
     /// Waits until the entry has a value, or can be claimed, or until the deadline. If the store cannot be reached, a caller that
     /// `retries` goes on until the deadline; any other gets the first error, even if another caller's poll caused it.
+    /// Also returns whether the caller got its claim after a computation that ended without a value.
     pub(in crate::cache) async fn wait(
         self,
         key: &str,
         deadline: Instant,
         retries: bool,
         expected: Expected,
-    ) -> Result<FlightOutcome, Error> {
+    ) -> Result<(ClaimReply, bool), Error> {
         let place = self.cache.inner.ongoing.in_process.place(key);
         let earlier_claims = place.change(|record| {
             record.join(place.id, Wants::Store { retries });
             record.flight.claims_seen
         });
-        let outcome = tokio::select! {
+        let reply = tokio::select! {
             biased;
             closed = self.cache.inner.store.closed() => Err(closed),
             news = place.news() => match news {
-                News::Shared(outcome) => Ok(FlightOutcome::Shared(outcome)),
-                News::Found(stored) => Ok(FlightOutcome::Hit(stored)),
+                News::Shared(outcome) => Ok(ClaimReply::Shared(outcome)),
+                News::Found(stored) => Ok(ClaimReply::Hit(stored)),
                 News::Failed(error) => Err(error),
-                News::Ended => Ok(FlightOutcome::Busy),
+                News::Ended => Ok(ClaimReply::Busy(Duration::ZERO)),
             },
-            outcome = self.poll_store(&place, retries.then_some(deadline), expected) => outcome,
-            () = sleep_until(deadline) => place.change(|record| record.flight.last_error.clone()).map_or(Ok(FlightOutcome::Busy), Err),
+            reply = self.poll_store(&place, retries.then_some(deadline), expected) => reply,
+            () = sleep_until(deadline) => place.change(|record| record.flight.last_error.clone()).map_or(Ok(ClaimReply::Busy(Duration::ZERO)), Err),
         };
-        Ok(match outcome? {
-            FlightOutcome::Claimed(lease) if place.change(Record::poll_saw_claim) > earlier_claims => FlightOutcome::Retry(lease),
-            outcome => outcome,
-        })
+        let is_retry = matches!(reply, Ok(ClaimReply::Claimed(_))) && place.change(Record::poll_saw_claim) > earlier_claims;
+        Ok((reply?, is_retry))
     }
 
     /// Polls the store until there is a value or a claim: after each notification, at the end of a lease, and after a pause.
     /// `retry_until`: until when to go on if the store cannot be reached. `expected` is for the first poll of the flight.
-    async fn poll_store(self, place: &Place, retry_until: Option<Instant>, expected: Expected) -> Result<FlightOutcome, Error> {
+    async fn poll_store(self, place: &Place, retry_until: Option<Instant>, expected: Expected) -> Result<ClaimReply, Error> {
         let (key, mut failures, mut pause_ended) = (&*place.key, 0, false);
         let subscription = &mut Subscription(place, None).1;
         loop {
@@ -109,7 +77,8 @@ impl Claimant<'_> {
                     failures = 0;
                     place.change(Record::poll_saw_claim);
                     if subscription.is_none() {
-                        *subscription = subscribe(&self.cache.inner.store.free, key).await;
+                        let log = |error: &Error| tracing::debug!(key, %error, "no notifications of the entry: polling for it");
+                        *subscription = self.cache.inner.store.free.watch_entry(key).await.inspect_err(log).ok();
                         // Polls again at once, because earlier notifications were missed. Without a subscription, that would not
                         // help.
                         if subscription.is_some() {
@@ -123,9 +92,9 @@ impl Claimant<'_> {
                         count_poll(&stored, subscription.take());
                     }
                     place.change(|record| record.poll_found(poll, stored.clone()));
-                    return Ok(FlightOutcome::Hit(stored));
+                    return Ok(ClaimReply::Hit(stored));
                 }
-                Ok(reply) => return Ok(reply.into()),
+                Ok(reply) => return Ok(reply),
                 Err(error) => {
                     // Otherwise the waiters would find out one after another.
                     if error.is_transient() || is_outage(&error) {
@@ -162,11 +131,6 @@ async fn turn_to_poll(place: &Place) -> u64 {
             },
         };
     }
-}
-
-async fn subscribe(store: &Arc<dyn Store>, key: &str) -> Option<Watch> {
-    let subscription = store.watch_entry(key).await;
-    subscription.inspect_err(|error| tracing::debug!(key, %error, "no notifications of the entry: polling for it")).ok()
 }
 
 async fn notified(subscription: &mut Option<Watch>) {

@@ -43,13 +43,9 @@ pub(super) struct Subscription<'a>(pub(super) &'a Place, pub(super) Option<Watch
 /// are still given to callers that wait already, but to no later ones.
 pub(in crate::cache) struct InvalidateComputations<'a, T: Keyed> {
     in_process: &'a InProcess,
-    written: Written<'a, T>,
-}
-
-enum Written<'a, T> {
-    Entries(&'a [T]),
-    /// All entries with this prefix.
-    All(&'a str),
+    written: &'a [T],
+    /// All entries with this prefix are written too.
+    prefix: Option<&'a str>,
 }
 
 /// Something that has a key in the store.
@@ -157,12 +153,12 @@ impl InProcess {
     /// Invalidates the computations of entries that are about to be written, and those that begin before the returned guard is
     /// dropped.
     pub(in crate::cache) fn invalidate<'a, T: Keyed>(&'a self, written: &'a [T]) -> InvalidateComputations<'a, T> {
-        InvalidateComputations::begin(self, Written::Entries(written))
+        InvalidateComputations { in_process: self, written, prefix: None }.begun()
     }
 
     /// [`InProcess::invalidate`] for all entries with a prefix.
     pub(in crate::cache) fn invalidate_all<'a>(&'a self, key_prefix: &'a str) -> InvalidateComputations<'a, String> {
-        InvalidateComputations::begin(self, Written::All(key_prefix))
+        InvalidateComputations { in_process: self, written: &[], prefix: Some(key_prefix) }.begun()
     }
 
     pub(in crate::cache) fn is_empty(&self) -> bool {
@@ -211,11 +207,10 @@ impl Drop for Subscription<'_> {
     }
 }
 
-impl<'a, T: Keyed> InvalidateComputations<'a, T> {
-    fn begin(in_process: &'a InProcess, written: Written<'a, T>) -> Self {
-        let invalidation = Self { in_process, written };
-        invalidation.run();
-        invalidation
+impl<T: Keyed> InvalidateComputations<'_, T> {
+    fn begun(self) -> Self {
+        self.run();
+        self
     }
 
     fn run(&self) {
@@ -224,11 +219,9 @@ impl<'a, T: Keyed> InvalidateComputations<'a, T> {
         }
         // A record that is empty now goes with the place of its computation.
         let (mut records, forget) = (lock(&self.in_process.0.records), |record: &mut Record| record.computation = None);
-        match self.written {
-            Written::Entries(written) => written.iter().for_each(|written| _ = records.get_mut(written.key()).map(forget)),
-            Written::All(prefix) => {
-                records.iter_mut().filter(|(key, _)| key.starts_with(prefix)).for_each(|(_, record)| forget(record))
-            }
+        self.written.iter().for_each(|written| _ = records.get_mut(written.key()).map(forget));
+        if let Some(prefix) = self.prefix {
+            records.iter_mut().filter(|(key, _)| key.starts_with(prefix)).for_each(|(_, record)| forget(record));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -39,35 +39,32 @@ pub(in crate::cache) struct OwnedClaim {
     pub(super) key: Arc<str>,
     pub(super) claim: Claim,
     lease: Millis,
-    pub(super) requested_at: Instant,
+    pub(in crate::cache) requested_at: Instant,
     may_be_stale: bool,
     /// The handle whose tags are renewed with the claim.
     pub(super) tagged: OnceLock<Cache>,
     /// The claim has paid for one answer, so that a result is not lost to the quota of requests.
     pub(super) is_prepaid: AtomicBool,
-    /// Whether its value is a pending fill.
-    pub(super) is_pending: AtomicBool,
+    /// The latest end of the renewals, if its value is a pending fill.
+    pending_until: OnceLock<Instant>,
     state: Mutex<(Term, Option<Place>)>,
 }
 
 /// How long a request that was given up may still be on its way, on another connection than the one that releases its claim.
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(100);
 
+/// For how long a claim is renewed for a task that may stand still, and that could not ask again.
+const LONG_PATIENCE: Duration = Duration::from_mins(10);
+
 /// The longest delay of a renewal, to send it together with others. It is a sixtieth of the lease if that is less.
 const SLACK: Duration = Duration::from_millis(50);
 
 impl ClaimLease {
     /// For a claim that is about to be requested.
-    pub(super) fn new(
-        owner: &Arc<ClaimOwner>,
-        store: &MeteredStore,
-        key: &str,
-        request: &ClaimRequest,
-        may_be_stale: bool,
-    ) -> Self {
+    pub(super) fn new(cache: &Cache, key: &str, request: &ClaimRequest, may_be_stale: bool) -> Self {
         let owned = OwnedClaim {
-            owner: Arc::clone(owner),
-            store: store.clone(),
+            owner: Arc::clone(&cache.inner.ongoing.claims),
+            store: cache.inner.store.clone(),
             runtime: Handle::try_current().ok(),
             key: key.into(),
             claim: request.claim,
@@ -76,7 +73,7 @@ impl ClaimLease {
             may_be_stale,
             tagged: OnceLock::new(),
             is_prepaid: AtomicBool::new(true),
-            is_pending: AtomicBool::new(false),
+            pending_until: OnceLock::new(),
             state: Mutex::new((Term::new(request.lease.duration()), None)),
         };
         Self { owned: Arc::new(owned), stale: None }
@@ -103,18 +100,29 @@ impl ClaimLease {
         if let Reply::Unread(since) = reply { since.elapsed() } else { Duration::ZERO }
     }
 
-    /// Renews the claim and the cache's tags from now on, until this is dropped.
-    pub(super) fn keep(&self, cache: &Cache, now: Instant) {
+    /// Renews the cache's tags too, for a call that has its vacancy, and may still wait for other entries.
+    pub(super) fn begin(&self, cache: &Cache, now: Instant) {
         let has_tags = !cache.tags.is_empty() && self.tagged.set(cache.clone()).is_ok();
         self.change(|term| {
             term.tags_due = has_tags.then(|| after(self.requested_at, TAG_LEASE.duration() / 3));
-            term.renew_until(None, now);
+            term.renew_until(Some(after(now, LONG_PATIENCE)), now);
         });
     }
 
-    /// Whether the lease may end before a renewal arrives.
+    /// Renews the claim until this is dropped.
+    pub(super) fn keep(&self) {
+        self.change(|term| term.renew_until(None, self.requested_at));
+    }
+
+    /// Renews the claim only while [its runtime runs](ClaimOwner::keep_fills), because its value is a pending fill.
+    pub(in crate::cache) fn set_pending(&self) {
+        _ = self.pending_until.set(after(Instant::now(), LONG_PATIENCE));
+    }
+
+    /// Whether the caller is so late that the lease may end before a renewal arrives.
     pub(in crate::cache) fn is_running_out(&self) -> bool {
-        !lock(&self.state).0.lasts_until(after(Instant::now(), self.lease.duration() / 5))
+        let now = Instant::now();
+        now - self.requested_at > IN_FLIGHT_TIME && !lock(&self.state).0.lasts_until(after(now, self.lease.duration() / 5))
     }
 
     /// See [`Term::expiry`].
@@ -139,7 +147,7 @@ impl ClaimLease {
     }
 
     /// Ends it without a release: the claim was answered, or never made.
-    pub(super) fn end(&self) {
+    pub(in crate::cache) fn end(&self) {
         self.change(|term| term.has_ended = true);
     }
 
@@ -193,8 +201,8 @@ impl OwnedClaim {
     pub(super) fn begin_renewal(self: &Arc<Self>) -> Option<Renewal> {
         let now = Instant::now();
         self.change(|term| {
-            if let Some(runtime) = self.runtime.as_ref().filter(|_| self.is_pending.load(Ordering::Acquire)) {
-                term.renew_until(self.owner.fills_until(runtime.id()).or(Some(now)), now);
+            if let Some((runtime, latest)) = self.runtime.as_ref().zip(self.pending_until.get()) {
+                term.renew_until(Some(self.owner.fills_until(runtime.id()).unwrap_or(now).min(*latest)), now);
             }
             term.begin_renewal(now)
         })

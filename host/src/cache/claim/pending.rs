@@ -7,16 +7,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::ask::{ClaimReply, Claimant, Expected, Question};
 use super::lease::ClaimLease;
 use crate::cache::Cache;
 use crate::cache::tags::TagPreconditions;
 use crate::clock::after;
-use crate::envelope::{Claim, EntryHeader, tags};
-use crate::error::Error;
+use crate::envelope::{Claim, tags};
 use crate::store::WriteCondition;
 use crate::util::lock;
 
@@ -27,40 +24,16 @@ pub(in crate::cache) struct ClaimGuard {
     pending: PendingClaim,
 }
 
-/// The answer to the claim of a get.
-pub(in crate::cache) enum Refresh {
-    Claimed(Box<ClaimGuard>),
-    /// The entry is not due, or another caller refreshes it.
-    Served(Bytes),
-    /// The entry has no value any longer.
-    Gone,
-    /// A larger entry has replaced it, for which there may be no memory.
-    TooLarge,
-}
-
 impl Cache {
-    /// Claims an entry that is due, `early` milliseconds before its expiry.
-    pub(in crate::cache) async fn claim_refresh(&self, key: &str, stale: Bytes, early: u64) -> Result<Refresh, Error> {
-        let question =
-            Question { expected: Expected::DueValue, seen: Some(&stale), early, largest: self.largest_successor(&stale) };
-        Ok(match Claimant::of(self).ask_one(key, question).await? {
-            ClaimReply::Claimed(mut lease) => {
-                self.inner.metrics.claim();
-                let (tags, kept) =
-                    lease.stale.take().map_or_else(|| (tags(&stale), None), |stale| (tags(&stale.bytes), stale.kept));
-                let (memory, claimed_at) = (self.inner.expiry.rules.memory(), lease.requested_at);
-                // The store measured `kept` after the request was sent, so the entry does not expire before this.
-                let may_expire_at = after(claimed_at, kept.map_or(memory, |kept| kept.min(memory)));
-                let preconditions = TagPreconditions { began: Some(claimed_at), known: tags };
-                let pending = PendingClaim { claim: lease.claim, may_expire_at, preconditions };
-                Refresh::Claimed(Box::new(ClaimGuard { lease, pending }))
-            }
-            ClaimReply::Hit(now) if EntryHeader::identity(&now) == EntryHeader::identity(&stale) => Refresh::Served(now),
-            // The entry was replaced since it was read, and a tag may have invalidated its successor.
-            ClaimReply::Hit(now) => self.validate(key, Some(now)).await?.map_or(Refresh::Gone, Refresh::Served),
-            ClaimReply::Busy(_) => Refresh::Gone,
-            ClaimReply::TooLarge => Refresh::TooLarge,
-        })
+    /// Holds the claim of a get, which has read the entry `seen`.
+    pub(in crate::cache) fn guard_claim(&self, mut lease: ClaimLease, seen: &[u8]) -> Box<ClaimGuard> {
+        self.inner.metrics.claim();
+        let (known, kept) = lease.stale.take().map_or_else(|| (tags(seen), None), |stale| (tags(&stale.bytes), stale.kept));
+        let memory = self.inner.expiry.rules.memory();
+        // The store measured `kept` after the request was sent, so the entry does not expire before this.
+        let may_expire_at = after(lease.requested_at, kept.map_or(memory, |kept| kept.min(memory)));
+        let preconditions = TagPreconditions { began: Some(lease.requested_at), known };
+        Box::new(ClaimGuard { pending: PendingClaim { claim: lease.claim, may_expire_at, preconditions }, lease })
     }
 
     /// Records a claim after its reader has got the result: the reader's next set answers it.

@@ -31,8 +31,8 @@ pub(super) struct Flight {
     pub(super) waiters: usize,
     /// The waiter that polls the store for all.
     poller: Option<Id>,
-    /// Whether a poller was replaced. Further waiters may stand still too.
-    has_stalled: bool,
+    /// How often a poller was replaced, because it stood still.
+    stalls: u64,
     pub(super) polls: u64,
     /// How many polls found or made a claim.
     pub(super) claims_seen: u64,
@@ -47,6 +47,8 @@ struct Waiter {
     wants: Wants,
     /// The replies to these polls may be older than what the waiter has read.
     earlier_polls: u64,
+    /// The stalls of the flight when the waiter last ran.
+    stalls: u64,
     news: Option<News>,
     waker: Option<Waker>,
 }
@@ -93,7 +95,8 @@ impl Record {
 
     pub(super) fn join(&mut self, id: Id, wants: Wants) {
         self.flight.waiters += usize::from(wants.is_in_flight());
-        self.waiters.insert(id, Waiter { wants, earlier_polls: self.flight.polls, news: None, waker: None });
+        let Flight { polls: earlier_polls, stalls, .. } = self.flight;
+        self.waiters.insert(id, Waiter { wants, earlier_polls, stalls, news: None, waker: None });
     }
 
     /// Removes a waiter or a computation. Returns the flight if it has ended.
@@ -106,8 +109,8 @@ impl Record {
         if self.flight.poller.take_if(|poller| *poller == id).is_some() {
             for (id, waiter) in self.waiters.iter().filter(|(_, waiter)| waiter.can_poll() && waiter.news.is_none()) {
                 self.woken.extend(waiter.waker.clone());
-                // After a stall, all are woken, and the first one that runs polls.
-                if !self.flight.has_stalled {
+                // A waiter that has not run since the last stall may stand still too.
+                if waiter.stalls == self.flight.stalls {
                     self.flight.poller = Some(*id);
                     break;
                 }
@@ -119,6 +122,7 @@ impl Record {
     pub(super) fn news(&mut self, id: Id, waker: &Waker) -> Option<News> {
         let waiter = self.waiters.get_mut(&id)?;
         waiter.waker.get_or_insert_with(|| waker.clone()).clone_from(waker);
+        waiter.stalls = self.flight.stalls;
         waiter.news.clone()
     }
 
@@ -127,7 +131,7 @@ impl Record {
         let flight = &mut self.flight;
         if *flight.poller.get_or_insert(id) != id {
             stalled_at.filter(|polls| *polls == flight.polls)?;
-            (flight.poller, flight.has_stalled) = (Some(id), true);
+            (flight.poller, flight.stalls) = (Some(id), flight.stalls + 1);
         }
         flight.polls += 1;
         Some(flight.polls)

@@ -17,24 +17,6 @@ impl Cache {
     }
 }
 
-impl Vacancy {
-    /// The computation of this entry by the current task.
-    pub(in crate::cache) fn computation(&self) -> Computation {
-        self.computation_within(COMPUTATION.try_with(Clone::clone).ok())
-    }
-
-    /// The computation of this entry by a background task. The current task does not wait for it, so it can wait for the current
-    /// task.
-    pub(in crate::cache) fn background_computation(&self) -> Computation {
-        self.computation_within(None)
-    }
-
-    fn computation_within(&self, outer: Option<Computation>) -> Computation {
-        let (store, keys) = (store_id(&self.cache.inner.store), ComputedKeys::One(self.place.key.clone()));
-        Computation(Arc::new(ComputedEntries { store, keys, outer }))
-    }
-}
-
 tokio::task_local! {
     /// What this task is computing. A computation that waited for its own value would wait for ever.
     static COMPUTATION: Computation;
@@ -64,14 +46,14 @@ fn store_id(store: &MeteredStore) -> usize {
 }
 
 impl Computation {
-    /// The computation of these entries of a cache by the current task.
-    pub(in crate::cache) fn of_all(cache: &Cache, vacancies: &[Vacancy]) -> Self {
-        let keys = ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.place.key.clone()).collect());
-        Self(Arc::new(ComputedEntries {
-            store: store_id(&cache.inner.store),
-            keys,
-            outer: COMPUTATION.try_with(Clone::clone).ok(),
-        }))
+    /// The computation of these entries of a cache. `is_awaited`: whether the current task waits for it.
+    pub(in crate::cache) fn of(cache: &Cache, vacancies: &[Vacancy], is_awaited: bool) -> Self {
+        let keys = match vacancies {
+            [vacancy] => ComputedKeys::One(vacancy.place.key.clone()),
+            _ => ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.place.key.clone()).collect()),
+        };
+        let outer = COMPUTATION.try_with(Clone::clone).ok().filter(|_| is_awaited);
+        Self(Arc::new(ComputedEntries { store: store_id(&cache.inner.store), keys, outer }))
     }
 
     /// Runs the computation, so that lookups within it can detect recursion.

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,8 +37,8 @@ use crate::names::check_tags;
 pub struct Vacancy {
     pub(in crate::cache) cache: Cache,
     /// The claim in the store; `None` if the store was unavailable.
-    lease: Option<ClaimLease>,
-    preconditions: Box<TagPreconditions>,
+    pub(in crate::cache) lease: Option<ClaimLease>,
+    preconditions: TagPreconditions,
     /// The exclusive right to compute the value in this process.
     pub(in crate::cache) place: Place,
     /// Whether its caller has waited for another computation, which ended without a value.
@@ -53,17 +52,17 @@ impl Vacancy {
     /// A vacancy whose tags were read after the claim was made.
     pub(in crate::cache) fn new(cache: Cache, lease: ClaimLease, known: &[Tag]) -> Self {
         let (mut known, now) = (known.to_vec(), Instant::now());
-        lease.keep(&cache, now);
+        lease.begin(&cache, now);
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
-        let preconditions = Box::new(TagPreconditions { began: Some(now), known });
+        let preconditions = TagPreconditions { began: Some(now), known };
         let place = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key));
         Self { cache, lease: Some(lease), preconditions, place, is_retry: false }
     }
 
     /// A vacancy that the store does not know about, because it is unavailable.
     pub(in crate::cache) fn without_claim(cache: Cache, place: Place, is_retry: bool) -> Self {
-        Self { cache, lease: None, preconditions: Box::default(), place, is_retry }
+        Self { cache, lease: None, preconditions: TagPreconditions::default(), place, is_retry }
     }
 
     #[cfg(feature = "component")]
@@ -163,13 +162,13 @@ impl Vacancy {
             let (Some(fills), Some(results)) = (rest.split_off(..count), open.split_off_mut(..count)) else { break };
             match check_tags(cache.tags.iter().chain(tags)) {
                 Ok(tags) => {
-                    let expiry = cache.inner.expiry;
+                    let kept = cache.inner.expiry.longest(expire);
                     let options =
-                        AnswerOptions { tags: &tags, kept: expiry.longest(expire).unwrap_or_default(), operation: None };
+                        AnswerOptions { tags: &tags, kept: kept.clone().unwrap_or_default(), ..AnswerOptions::default() };
                     // Each entry gets a lifetime of its own, so that jitter spreads the expiries.
-                    _ = cache
-                        .timed(Operation::FillMany, cache.fill_vacancies(fills, results, &|| expiry.lifetime(expire), options))
-                        .await;
+                    let lifetime = || cache.inner.expiry.lifetime(expire);
+                    let fill = async { cache.fill_vacancies(fills, results, &lifetime, options).await.and(kept) };
+                    _ = cache.timed(Operation::FillMany, fill).await;
                 }
                 Err(error) => {
                     cache.count_not_stored(&error);
@@ -186,8 +185,12 @@ impl Vacancy {
     }
 
     async fn fill_for(&self, value: Bytes, lifetime: Result<EntryLifetime, Error>, tags: &[String]) -> Result<bool, Error> {
-        let options =
-            AnswerOptions { tags, kept: lifetime.as_ref().ok().and_then(|it| it.kept), operation: Some(Operation::Fill) };
+        let options = AnswerOptions {
+            tags,
+            kept: lifetime.as_ref().ok().and_then(|it| it.kept),
+            snapshot: None,
+            operation: Some(Operation::Fill),
+        };
         let mut result = Ok(false);
         self.cache.fill_vacancies(&[(self, value)], std::slice::from_mut(&mut result), &|| lifetime.clone(), options).await?;
         result
@@ -274,9 +277,10 @@ impl Vacancy {
         self.lease.as_ref().is_some_and(|lease| lease.stale.is_none())
     }
 
-    /// Renews the claim only while its runtime shows that it runs: see [`ClaimOwner::keep_fills`](super::owner::ClaimOwner::keep_fills).
-    pub(in crate::cache) fn set_pending(&self) {
-        self.lease.iter().for_each(|lease| lease.is_pending.store(true, Ordering::Release));
+    /// For the moment at which the caller gets it. From then on, the caller decides how long it lasts.
+    pub(in crate::cache) fn delivered(self) -> Self {
+        self.lease.iter().for_each(ClaimLease::keep);
+        self
     }
 
     /// Passes the duty to the next caller, as a drop does.
@@ -383,7 +387,8 @@ impl Vacancy {
         let (claim, payload) = (AnsweredClaim::OfLookup(lease, &self.preconditions), Payload::Failure(envelope, truncate(why)));
         let (kept, mut result) = (Some(kept), Ok(false));
         let answer = Answer { key: &lease.key, claim, payload, lifetime: EntryLifetime { due: None, kept }, result: &mut result };
-        Box::pin(self.cache.answer(vec![answer], AnswerOptions { tags: &self.cache.tags, kept, operation: None })).await?;
+        Box::pin(self.cache.answer(vec![answer], AnswerOptions { tags: &self.cache.tags, kept, ..AnswerOptions::default() }))
+            .await?;
         result
     }
 
@@ -446,7 +451,7 @@ impl Vacancy {
     /// Notes that the computation began before the claim: tags that were invalidated since count.
     pub(crate) fn begun_at(mut self, began: Instant) -> Self {
         self.preconditions.began = Some(began);
-        self
+        self.delivered()
     }
 
     /// The stale value as CBOR, if there is one.

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::fmt::Display;
-use std::panic::{AssertUnwindSafe, resume_unwind};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -158,22 +157,17 @@ impl Cache {
         E: Display,
         F: Future<Output = Result<Vec<T>, E>>,
     {
-        // The panic goes on below, so nobody sees what it has left behind.
-        let values = match AssertUnwindSafe(Computation::of_all(self, &vacancies).scope(compute)).catch_unwind().await {
-            Ok(Ok(values)) if values.len() == vacancies.len() => values,
-            Ok(Ok(values)) => {
+        let values = match super::run(Computation::of(self, &vacancies, true), &vacancies, compute).await {
+            Ok(values) if values.len() == vacancies.len() => values,
+            Ok(values) => {
                 let mistake = Invalid::ValueCount { keys: vacancies.len(), values: values.len() };
                 fail_waiters(&vacancies, &mistake.to_string()).await;
                 return Err(Error::from(mistake).into());
             }
-            Ok(Err(error)) => {
+            Err(error) => {
                 let why = error.to_string();
                 let substitutes: Vec<_> = vacancies.iter().map(|vacancy| vacancy.value_despite(&why)).collect();
                 return join_all(substitutes).await.into_iter().collect::<Option<_>>().ok_or(ComputeError::Compute(error));
-            }
-            Err(panic) => {
-                fail_waiters(&vacancies, "it panicked").await;
-                resume_unwind(panic)
             }
         };
         let (format, mut vacancies) = (self.inner.pipeline.value_format(), vacancies.into_iter());
@@ -203,7 +197,7 @@ async fn fill(encoded: Vec<(Vacancy, Bytes)>) {
     drop(Vacancy::fill_many_cbor(fills, None, &[]).await);
 }
 
-async fn fail_waiters(vacancies: &[Vacancy], why: &str) {
+pub(super) async fn fail_waiters(vacancies: &[Vacancy], why: &str) {
     let failures: Vec<_> = vacancies.iter().map(|vacancy| vacancy.fail_waiters(why)).collect();
     join_all(failures).await;
 }

@@ -117,11 +117,8 @@ impl Cache {
     {
         match self.value_or_vacancy(key).await? {
             Ok(value) => Ok(value),
-            Err(vacancy) => {
-                let computation = vacancy.computation();
-                // Boxed here and below, so that hits do not reserve room for this future.
-                Box::pin(vacancy.compute(computation, compute)).await
-            }
+            // Boxed here and below, so that hits do not reserve room for this future.
+            Err(vacancy) => Box::pin(vacancy.compute(vacancy.computation(true), compute)).await,
         }
     }
 
@@ -153,7 +150,8 @@ impl Cache {
                     Err(error) => return Err(error),
                 }
             };
-            Box::pin(vacancy.compute(vacancy.computation(), || compute().map(|value| Ok::<_, Infallible>((value, None))))).await
+            Box::pin(vacancy.compute(vacancy.computation(true), || compute().map(|value| Ok::<_, Infallible>((value, None)))))
+                .await
         };
         value.await.map_err(|error| self.without_computation(error))
     }
@@ -214,7 +212,7 @@ impl Cache {
         let time_limit = self.inner.outage.refresh_timeout.min(MAX_TIME);
         let (sender, mut receiver) = oneshot::channel();
         let (cache, has_stale) = (self.clone(), stale.is_some());
-        let computation = if has_stale { vacancy.background_computation() } else { vacancy.computation() };
+        let computation = vacancy.computation(!has_stale);
         let refresh = async move {
             let computed = vacancy.compute(computation, || compute().map_ok(|value| (value, None)));
             let computed = if let Ok(computed) = timeout(time_limit, computed).await {
@@ -261,7 +259,22 @@ impl Cache {
     }
 }
 
+/// Runs the computation of these vacancies. Their waiters learn of a panic.
+async fn run<F: Future>(computation: Computation, vacancies: &[Vacancy], compute: impl FnOnce() -> F) -> F::Output {
+    // The panic goes on, so nobody sees what it has left behind.
+    let panic = match AssertUnwindSafe(computation.scope(compute)).catch_unwind().await {
+        Ok(result) => return result,
+        Err(panic) => panic,
+    };
+    many::fail_waiters(vacancies, "it panicked").await;
+    resume_unwind(panic)
+}
+
 impl Vacancy {
+    fn computation(&self, is_awaited: bool) -> Computation {
+        Computation::of(&self.cache, std::slice::from_ref(self), is_awaited)
+    }
+
     /// Computes the value, and stores it.
     async fn compute<T, X, E, F>(
         self: &Arc<Self>,
@@ -274,14 +287,9 @@ impl Vacancy {
         E: Display,
         F: Future<Output = Result<(T, X), E>>,
     {
-        // The panic goes on below, so nobody sees what it has left behind.
-        let (value, expire) = match AssertUnwindSafe(computation.scope(compute)).catch_unwind().await {
-            Ok(Ok((value, expire))) => (value, expire.into()),
-            Ok(Err(error)) => return self.value_despite(&error.to_string()).await.ok_or(ComputeError::Compute(error)),
-            Err(panic) => {
-                self.fail_waiters("it panicked").await;
-                resume_unwind(panic)
-            }
+        let (value, expire) = match run(computation, std::slice::from_ref(self), compute).await {
+            Ok((value, expire)) => (value, expire.into()),
+            Err(error) => return self.value_despite(&error.to_string()).await.ok_or(ComputeError::Compute(error)),
         };
         match self.cache.inner.pipeline.value_format().write_readable(&value) {
             Ok(bytes) => self.store_computed(bytes.into(), expire).await,

@@ -16,6 +16,7 @@ use tracing::Instrument as _;
 
 use crate::account::Account;
 use crate::cache::claim::in_process::Place;
+use crate::cache::claim::lease::ClaimLease;
 use crate::cache::{Cache, Vacancy};
 use crate::clock::after;
 
@@ -77,7 +78,7 @@ impl PendingFill {
         let is_listed = totals.0 <= MAX_VALUES && totals.1 <= MAX_BYTES && ongoing.in_process.begin_fills(&keys, deadline);
         let fill = Some(Self { cache: cache.clone(), keys, bytes, is_listed, runtime }).filter(|fill| fill.is_listed)?;
         // Renewals have their own thread. They would keep other processes waiting for a task that never runs.
-        values.for_each(|(vacancy, _)| vacancy.set_pending());
+        values.flat_map(|(vacancy, _)| &vacancy.lease).for_each(ClaimLease::set_pending);
         Some(fill)
     }
 
@@ -95,6 +96,7 @@ impl PendingFill {
 impl Drop for PendingFill {
     fn drop(&mut self) {
         let ongoing = &self.cache.inner.ongoing;
+        ongoing.claims.keep_fills(self.runtime.id(), after(Instant::now(), MAX_WAIT));
         self.keys.iter().filter(|_| self.is_listed).for_each(|key| ongoing.in_process.end_fill(key));
         ongoing.fills.values.fetch_sub(self.keys.len(), Ordering::AcqRel);
         ongoing.fills.bytes.fetch_sub(self.bytes, Ordering::AcqRel);

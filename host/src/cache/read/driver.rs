@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashSet;
@@ -18,10 +19,9 @@ use super::long_wait::EntryWaiter;
 use super::rules::{Action, End, Event, Progress, Purpose, Rules};
 use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
 use crate::cache::claim::ask::{ClaimReply, Claimant, Expected, Question};
-use crate::cache::claim::flights::FlightOutcome;
 use crate::cache::claim::in_process::Place;
 use crate::cache::claim::lease::ClaimLease;
-use crate::cache::claim::pending::{ClaimGuard, Refresh};
+use crate::cache::claim::pending::ClaimGuard;
 use crate::cache::claim::record::{ComputeOutcome, News};
 use crate::cache::freshness::Freshness;
 use crate::cache::key::KeyParts;
@@ -36,6 +36,9 @@ use crate::error::{Error, limited};
 use crate::telemetry::fallback::Fallback;
 use crate::telemetry::long_wait::watch;
 use crate::util::backoff::random;
+
+/// How often a call asks again, because it has come too late for its claims.
+const MAX_DELAYS: usize = 3;
 
 /// How a call reads its entries.
 pub(in crate::cache) struct Request<R> {
@@ -84,8 +87,8 @@ struct Call<'a, 'n> {
     window: usize,
     /// How many entries were missing, and are claimed.
     misses: usize,
-    /// See [`Claimant::was_late`].
-    was_late: bool,
+    /// For how long its claims waited for it, each time that it came too late.
+    delays: Vec<Duration>,
 }
 
 struct Entry<'a> {
@@ -284,7 +287,7 @@ impl Cache {
             (Action::End(End::Error(error)), _) => return Err(error),
             (Action::End(End::Hit), Held::Cbor(value)) => return (request.read)(entry.name, value).map(Outcome::Hit),
             (Action::End(End::Hit), Held::Delivered) => return Ok(delivered.map_or(Outcome::Busy, Outcome::Hit)),
-            (Action::End(End::Compute), Held::Vacancy(vacancy)) => return Ok(Outcome::Vacant(vacancy)),
+            (Action::End(End::Compute), Held::Vacancy(vacancy)) => return Ok(Outcome::Vacant(vacancy.delivered())),
             (Action::End(End::Compute), Held::Guard(guard)) => return Ok(Outcome::Miss(Some(guard))),
             (Action::End(End::Miss), _) => Outcome::Miss(None),
             (Action::End(End::Failed(why)), _) => Outcome::Failed(why),
@@ -333,7 +336,7 @@ impl<'a, 'n> Call<'a, 'n> {
             keeps_memory: false,
             window,
             misses: 0,
-            was_late: false,
+            delays: Vec::new(),
         }
     }
 
@@ -423,7 +426,9 @@ impl<'a, 'n> Call<'a, 'n> {
     }
 
     fn claimant(&self) -> Claimant<'a> {
-        Claimant { cache: self.cache, memory: self.memory, was_late: self.was_late }
+        // A call that has come late has proved that somebody polls it.
+        let patience = self.delays.last().map_or(Duration::ZERO, |delay| *delay * 4);
+        Claimant { cache: self.cache, memory: self.memory, patience }
     }
 
     fn take_held(&mut self, position: usize) -> Held {
@@ -680,9 +685,13 @@ impl<'a, 'n> Call<'a, 'n> {
             }
             match (self.take_held(position), &tags) {
                 // Nothing is computed yet, so a new claim saves the value.
-                (Held::Lease(lease), _) if !self.was_late && lease.is_running_out() => {
+                (Held::Lease(lease), _) if self.delays.len() < MAX_DELAYS && lease.is_running_out() => {
                     cache.count_if_expired(&lease, "its caller asks again");
-                    releases.push(async move { drop(lease.abandon(None).await) });
+                    self.misses = self.misses.saturating_sub(1);
+                    releases.push(async move {
+                        _ = lease.abandon(None).await.map(|_| lease.end());
+                        lease.requested_at.elapsed()
+                    });
                     self.report(position, Event::Changed, Held::Nothing);
                     continue;
                 }
@@ -697,7 +706,7 @@ impl<'a, 'n> Call<'a, 'n> {
             }
             cache.inner.metrics.claim();
         }
-        self.was_late |= !join_all(releases).await.is_empty();
+        self.delays.extend(join_all(releases).await.into_iter().max());
     }
 
     /// Performs the actions that need neither the store nor a wait.
@@ -783,23 +792,23 @@ impl<'a, 'n> Call<'a, 'n> {
             watch(EntryWaiter::in_flight(cache, name, key), began, wait).await
         };
         match waited.await {
-            Ok(outcome) => {
+            Ok((outcome, is_retry)) => {
                 cache.inner.metrics.waited(began.elapsed(), wait_outcome(&outcome));
-                self.rules.is_retry = matches!(outcome, FlightOutcome::Retry(_));
+                self.rules.is_retry = is_retry;
                 let (event, held) = match outcome {
                     // The read of the entry waits until there is memory for it.
-                    FlightOutcome::Hit(stored)
+                    ClaimReply::Hit(stored)
                         if is_found_by_read(&stored) && !cache.try_reserve_for(&stored, &mut self.reserved) =>
                     {
                         (Event::Changed, Held::Nothing)
                     }
-                    FlightOutcome::Shared(ComputeOutcome::Value(value)) => {
+                    ClaimReply::Shared(ComputeOutcome::Value(value)) => {
                         cache.inner.metrics.miss();
                         // Each guest gets a copy of its own.
                         self.reserved.reserve(value.len()).await;
                         (Event::Shared(ComputeOutcome::Value(value)), Held::Nothing)
                     }
-                    outcome => flight_event(outcome),
+                    outcome => claim_event(outcome),
                 };
                 self.report(chosen, event, held);
             }
@@ -833,14 +842,11 @@ impl Claimant<'_> {
             1..=CHUNK_CLAIMS => return claim(keys).await,
             _ => {}
         }
-        let (mut requests, mut replies) = (OrderedFutures::default(), Vec::with_capacity(keys.len()));
+        let mut requests = OrderedFutures::default();
         for keys in keys.chunks(CHUNK_CLAIMS) {
             requests.send(claim(keys)).await;
         }
-        while let Some(more) = requests.next().await {
-            replies.extend(more);
-        }
-        replies
+        requests.all().await.into_iter().flatten().collect()
     }
 
     /// Performs an action that changes one entry.
@@ -848,11 +854,14 @@ impl Claimant<'_> {
         let Self { cache, memory, .. } = self;
         Ok(match action {
             Action::Claim { stale: Some(stale), early } if purpose == Purpose::Get => {
-                match cache.claim_refresh(key, stale, early).await? {
-                    Refresh::Claimed(guard) => (Event::Claimed, Held::Guard(guard)),
-                    Refresh::Served(stored) => (Event::Served(stored), Held::Nothing),
-                    Refresh::Gone => (Event::Busy, Held::Nothing),
-                    Refresh::TooLarge => (Event::Changed, Held::Nothing),
+                let largest = cache.largest_successor(&stale);
+                match self.ask_one(key, Question { expected: Expected::DueValue, seen: Some(&stale), early, largest }).await? {
+                    ClaimReply::Claimed(lease) => (Event::Claimed, Held::Guard(cache.guard_claim(lease, &stale))),
+                    // The entry was replaced since it was read, and a tag may have invalidated its successor.
+                    ClaimReply::Hit(now) if EntryHeader::identity(&now) != EntryHeader::identity(&stale) => {
+                        (cache.validate(key, Some(now)).await?.map_or(Event::Busy, Event::Served), Held::Nothing)
+                    }
+                    reply => claim_event(reply),
                 }
             }
             Action::Claim { stale, early } => {
@@ -861,12 +870,12 @@ impl Claimant<'_> {
                 let is_stale = |stored: &[u8]| {
                     stale.as_deref().is_some_and(|stale| EntryHeader::identity(stale) == EntryHeader::identity(stored))
                 };
-                match self.claim(key, Question { expected, seen: seen.as_ref(), early, largest: None }).await?.into() {
+                match self.claim(key, Question { expected, seen: seen.as_ref(), early, largest: None }).await? {
                     // The call has memory only for the entry that it has read.
-                    FlightOutcome::Hit(stored) if memory.is_some() && is_found_by_read(&stored) && !is_stale(&stored) => {
+                    ClaimReply::Hit(stored) if memory.is_some() && is_found_by_read(&stored) && !is_stale(&stored) => {
                         (Event::Changed, Held::Nothing)
                     }
-                    outcome => flight_event(outcome),
+                    outcome => claim_event(outcome),
                 }
             }
             Action::Replace(stored) => match self.claim_unreadable(key, stored).await? {
@@ -892,21 +901,21 @@ fn is_found_by_read(stored: &[u8]) -> bool {
     !stored.is_empty()
 }
 
-fn flight_event(outcome: FlightOutcome) -> (Event, Held) {
+fn claim_event(outcome: ClaimReply) -> (Event, Held) {
     let event = match outcome {
-        FlightOutcome::Claimed(lease) | FlightOutcome::Retry(lease) => return (Event::Claimed, Held::Lease(lease)),
-        FlightOutcome::Hit(stored) => Event::Served(stored),
-        FlightOutcome::Shared(outcome) => Event::Shared(outcome),
-        FlightOutcome::Busy => Event::Busy,
-        FlightOutcome::TooLarge => Event::Changed,
+        ClaimReply::Claimed(lease) => return (Event::Claimed, Held::Lease(lease)),
+        ClaimReply::Hit(stored) => Event::Served(stored),
+        ClaimReply::Shared(outcome) => Event::Shared(outcome),
+        ClaimReply::Busy(_) => Event::Busy,
+        ClaimReply::TooLarge => Event::Changed,
     };
     (event, Held::Nothing)
 }
 
-fn wait_outcome(outcome: &FlightOutcome) -> WaitOutcome {
+fn wait_outcome(outcome: &ClaimReply) -> WaitOutcome {
     match outcome {
-        FlightOutcome::Hit(_) | FlightOutcome::Shared(_) | FlightOutcome::TooLarge => WaitOutcome::Filled,
-        FlightOutcome::Claimed(_) | FlightOutcome::Retry(_) => WaitOutcome::Vacant,
-        FlightOutcome::Busy => WaitOutcome::Busy,
+        ClaimReply::Hit(_) | ClaimReply::Shared(_) | ClaimReply::TooLarge => WaitOutcome::Filled,
+        ClaimReply::Claimed(_) => WaitOutcome::Vacant,
+        ClaimReply::Busy(_) => WaitOutcome::Busy,
     }
 }

@@ -12,7 +12,7 @@ use crate::cache::faults::is_mistake;
 use crate::cache::freshness::{Freshness, freshness_at};
 use crate::cache::near::{CopyLifetime, NearCache};
 use crate::cache::{CHUNK_ENTRIES, Cache};
-use crate::envelope::{EntryHeader, is_tagged};
+use crate::envelope::{EntryHeader, is_tagged, tags};
 use crate::error::Error;
 use crate::util::backoff::random;
 
@@ -230,16 +230,20 @@ impl Cache {
 
     /// Removes the entries that a tag has invalidated. Tags that cannot be read concern only the entries with tags.
     async fn validate_fetched(&self, keys: &[String], fetched: &mut [Fetched]) {
-        let stored =
-            fetched.iter().map(|fetched| if let Fetched::Entry(stored, _) = fetched { Some(stored.clone()) } else { None });
-        let valid = self.validate_many(keys, stored.collect()).await;
-        for (position, fetched) in fetched.iter_mut().enumerate().filter(|(_, fetched)| fetched.has_tags()) {
-            match &valid {
-                Ok(valid) if valid.get(position).is_some_and(Option::is_some) => {}
-                Ok(_) => *fetched = Fetched::Missing,
-                Err(error) => *fetched = Fetched::Failed(error.clone()),
+        let tags_of = |fetched: &Fetched| if let Fetched::Entry(stored, _) = fetched { tags(stored) } else { Vec::new() };
+        let (tagged, mut deletions): (Vec<_>, _) = (fetched.iter().map(tags_of).collect(), Vec::new());
+        let states = self.tag_states(&self.inner.store, tagged.iter().flatten()).await;
+        for ((key, tags), fetched) in keys.iter().zip(&tagged).zip(fetched).filter(|(_, fetched)| fetched.has_tags()) {
+            match (&states, &*fetched) {
+                (Ok(states), Fetched::Entry(stored, _)) if !tags.iter().all(|tag| states.is_current(tag)) => {
+                    deletions.push(self.delete_invalidated(key, stored.clone()));
+                    *fetched = Fetched::Missing;
+                }
+                (Err(error), _) => *fetched = Fetched::Failed(error.clone()),
+                _ => {}
             }
         }
+        join_all(deletions).await;
     }
 }
 

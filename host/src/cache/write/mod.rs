@@ -16,15 +16,11 @@ use super::ordered_futures::OrderedFutures;
 use super::pipeline::{EncodedValue, Timestamps};
 use super::{CHUNK_ENTRIES, Cache, Inner, Key};
 use crate::cbor;
-use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
 use crate::store::{ClaimRenewal, Entry, FillRequest, WriteCondition};
 
 mod delete;
-
-/// The store's key of an entry, its value, its lifetime, and its position in the call.
-type Write<T> = (String, T, EntryLifetime, usize);
 
 impl Cache {
     /// Stores a value for `expire`; `None`: for as long as the cache's default says.
@@ -105,9 +101,12 @@ impl Cache {
         let write = async {
             let lifetime = self.inner.expiry.lifetime(expire)?;
             let key = self.stored_key(key.parts()).await?;
-            if self.pending_claim(&key, Instant::now()).is_some() {
-                // Boxed, so that a plain set does not reserve room for this future.
-                return Ok(Box::pin(self.write_answers(vec![(key, value, lifetime, 0)], lifetime.kept, 1)).await? == [true]);
+            if let Some(claim) = &self.pending_claim(&key, Instant::now()) {
+                let (claim, mut result) = (AnsweredClaim::OfGet(claim), Ok(false));
+                let answer = Answer { key: &key, claim, payload: Payload::Cbor(&value), lifetime, result: &mut result };
+                let options = AnswerOptions { tags: &self.tags, kept: lifetime.kept, ..AnswerOptions::default() };
+                // Boxed here and below, so that a plain set does not reserve room for this future.
+                return Box::pin(self.answer(vec![answer], options)).await.and(result);
             }
             let tags = self.tag_snapshot(&self.tags, lifetime.kept).await?.tags;
             let value = self.inner.pipeline.encode(value).await?;
@@ -135,6 +134,8 @@ impl Cache {
         if values.size_hint().1 == Some(0) {
             return Ok(Vec::new());
         }
+        // One snapshot for all entries, so that the store is asked once.
+        let snapshot = self.tag_snapshot(&self.tags, longest).await?;
         let mut entries = Vec::with_capacity(values.size_hint().0);
         let mut bytes = 0;
         for (key, value) in values {
@@ -153,48 +154,34 @@ impl Cache {
             entries.retain(|(key, ..)| later.insert(key.clone()));
             entries.reverse();
         }
-        if entries.iter().any(|(key, ..)| self.pending_claim(key, now).is_some()) {
-            return Box::pin(self.write_answers(entries, longest, count)).await;
-        }
-        let tags = self.tag_snapshot(&self.tags, longest).await?.tags;
-        let (mut encoded, mut requests) = (self.encode_all(entries).await?.into_iter(), OrderedFutures::default());
-        while encoded.len() > 0 {
-            let mut fills = Vec::with_capacity(encoded.len().min(CHUNK_ENTRIES));
-            for (key, value, lifetime, _) in encoded.by_ref().take(CHUNK_ENTRIES) {
-                tokio::task::consume_budget().await;
-                fills.push(self.fill_request(key, value, lifetime, 0, &tags)?);
-            }
-            requests.push(self.store(fills));
-        }
-        let mut outcome = Ok(());
-        while let Some(stored) = requests.next().await {
-            outcome = outcome.and(stored);
-        }
-        outcome.map(|()| vec![true; count])
-    }
-
-    /// All values are encoded before the first is stored, so that an invalid one leaves nothing half done.
-    async fn encode_all(&self, entries: Vec<Write<Bytes>>) -> Result<Vec<Write<EncodedValue>>, Error> {
+        // All values are encoded before the first is stored, so that an invalid one leaves nothing half done.
         let mut encoded = Vec::with_capacity(entries.len());
         for (key, value, lifetime, position) in entries {
             tokio::task::consume_budget().await;
-            encoded.push((key, self.inner.pipeline.encode(value).await?, lifetime, position));
+            encoded.push((self.pending_claim(&key, now), key, self.inner.pipeline.encode(value).await?, lifetime, position));
         }
-        Ok(encoded)
-    }
-
-    /// Writes entries of which this handle has claimed some. Returns whether each of the call's `count` values was stored.
-    async fn write_answers(&self, entries: Vec<Write<Bytes>>, kept: Option<Millis>, count: usize) -> Result<Vec<bool>, Error> {
-        let claims: Vec<_> = entries.iter().map(|(key, ..)| self.pending_claim(key, Instant::now())).collect();
-        let (entries, mut results) = (self.encode_all(entries).await?, vec![Ok(true); count]);
-        let mut places = results.iter_mut().enumerate();
-        let answers = entries.iter().zip(&claims).filter_map(|((key, value, lifetime, position), claim)| {
-            let (_, result) = places.find(|(place, _)| place == position)?;
-            let claim = claim.as_ref().map_or(AnsweredClaim::None, AnsweredClaim::OfGet);
-            Some(Answer { key, claim, payload: Payload::Encoded(value), lifetime: *lifetime, result })
-        });
-        self.answer(answers.collect(), AnswerOptions { tags: &self.tags, kept, operation: None }).await?;
-        results.into_iter().collect()
+        if encoded.iter().any(|(claim, ..)| claim.is_some()) {
+            let mut results = vec![Ok(true); count];
+            let mut places = results.iter_mut().enumerate();
+            let answers = encoded.iter().filter_map(|(claim, key, value, lifetime, position)| {
+                let (_, result) = places.find(|(place, _)| place == position)?;
+                let claim = claim.as_ref().map_or(AnsweredClaim::None, AnsweredClaim::OfGet);
+                Some(Answer { key, claim, payload: Payload::Encoded(value), lifetime: *lifetime, result })
+            });
+            let options = AnswerOptions { tags: &self.tags, snapshot: Some(&snapshot), ..AnswerOptions::default() };
+            Box::pin(self.answer(answers.collect(), options)).await?;
+            return results.into_iter().collect();
+        }
+        let (mut encoded, mut requests) = (encoded.into_iter(), OrderedFutures::default());
+        while encoded.len() > 0 {
+            let mut fills = Vec::with_capacity(encoded.len().min(CHUNK_ENTRIES));
+            for (_, key, value, lifetime, _) in encoded.by_ref().take(CHUNK_ENTRIES) {
+                tokio::task::consume_budget().await;
+                fills.push(self.fill_request(key, value, lifetime, 0, &snapshot.tags)?);
+            }
+            requests.push(self.store(fills));
+        }
+        requests.all().await.into_iter().collect::<Result<(), _>>().map(|()| vec![true; count])
     }
 
     /// The claim that a write of this entry answers.
