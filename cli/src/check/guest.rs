@@ -115,7 +115,7 @@ async fn check(
                 fate(number, request)
             }
         });
-        let limits = CallLimits::default().deadline(DEADLINE);
+        let limits = CallLimits::default().deadline(options.deadline.unwrap_or(DEADLINE));
         let policy = options.rights.extend(GuestPolicy::default().grant(Grant::all()).call_limits(limits));
         let runtime = settings.with_options(Runtime::builder()).store(StoreChoice::Opened(Arc::new(store))).build().await?;
         let tenant = runtime.unlisted_tenant(&options.file.display().to_string(), policy)?;

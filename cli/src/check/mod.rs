@@ -1,6 +1,7 @@
 //! `bellwether check`: tests a component by the rules of its kind.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind, FetchedComponent};
 use clap::Args;
@@ -52,6 +53,10 @@ pub(crate) struct Options {
     /// refuse a --value.
     #[arg(long)]
     may_refuse: bool,
+
+    /// How long one call may take. By default, a stage has 1s and a guest 10s. Give more to a debug build, or on a busy machine.
+    #[arg(long, value_name = "TIME", value_parser = crate::time::parse, allow_hyphen_values = true)]
+    deadline: Option<Duration>,
 
     #[command(flatten)]
     input: StageInput,

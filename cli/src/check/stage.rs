@@ -30,7 +30,9 @@ fn json(text: &str) -> Result<Value, String> {
 }
 
 pub(super) async fn check(options: &Options, fetched: &FetchedComponent, report: &mut Report) -> Result<(), Failure> {
-    let (component, fresh, load) = load(&options.file, fetched, &options.input, StageLimits::default()).await?;
+    let mut limits = StageLimits::default();
+    limits.deadline = options.deadline.unwrap_or(limits.deadline);
+    let (component, fresh, load) = load(&options.file, fetched, &options.input, limits).await?;
     report.load = Some(load);
     if let Some(stage) = component.serializer() {
         serializer::check(stage.as_ref(), &options.input.values, options.may_refuse, report).await;

@@ -38,7 +38,7 @@ async def main():
         assert await cache.get(key, param) == value, (key, param)
         await cache.set(key, [value], param, expire_time=600)
     assert not await client.lock("ours", timeout=60).acquire(blocking=False)
-    assert await client.lock("theirs", timeout=60).acquire(blocking=False)
+    assert await client.lock("theirs", timeout=3600).acquire(blocking=False)
 
 asyncio.run(main())
 "#;

@@ -8,7 +8,7 @@ use crate::support::{feed, on, run};
 #[test]
 fn check_finds_each_fault_of_a_stage() {
     let wrong = component("test-wrong");
-    let checked = run(&["check", wrong.to_str().unwrap()]);
+    let checked = run(&["check", wrong.to_str().unwrap(), "--deadline=2m"]);
     assert_eq!(checked.status, 1, "{checked:?}");
     for fault in [
         "It changes a value:\n  with  null: null\n  got   \"\"",
@@ -28,11 +28,17 @@ fn check_finds_each_fault_of_a_stage() {
 fn check_accepts_the_example_stages() {
     for package in ["example-lz4", "example-msgpack", "example-rmp", "example-tenant", "stage-zstd"] {
         let file = component(package);
-        let checked = run(&["check", file.to_str().unwrap(), "--json"]).ok();
+        let checked = run(&["check", file.to_str().unwrap(), "--json", "--deadline=2m"]).ok();
         let report: serde_json::Value = serde_json::from_str(&checked).unwrap();
         assert_eq!((&report["good"], &report["problems"]), (&true.into(), &serde_json::json!([])), "{checked}");
         assert!(report["size"].as_u64() > Some(1_000) && report["memory"].as_u64() > Some(0));
     }
+}
+
+#[test]
+fn check_refuses_a_deadline_in_which_no_call_could_end() {
+    let checked = run(&["check", component("example-lz4").to_str().unwrap(), "--deadline=0s"]);
+    assert!(checked.status > 1 && checked.stderr.contains("at least 1 ms"), "{checked:?}");
 }
 
 #[test]
@@ -129,6 +135,6 @@ fn serializers_of_the_manual_keep_a_date_or_refuse_it() {
     assert!(set(&kept).status.success());
     assert!(String::from_utf8_lossy(&set(&refused).stderr).contains("cannot keep the date"));
     assert_eq!(on(&redis.url(), &["get", "c", "k", "--serializer", &kept]).ok(), "0(\"2026-01-02T03:04:00Z\")\n");
-    let checked = run(&["check", &refused]).stdout;
+    let checked = run(&["check", &refused, "--deadline=2m"]).stdout;
     assert!(checked.lines().filter(|line| line.starts_with("It ")).all(|line| line == "It refuses a value:"), "{checked}");
 }

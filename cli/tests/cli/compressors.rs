@@ -81,7 +81,7 @@ fn check_says_which_inputs_are_stored_as_they_are_or_longer() {
     for (package, remark, absent) in
         [("example-lz4", "stored as it is", "stored longer"), ("stage-zstd", "stored longer", "stored as it is")]
     {
-        let checked = run(&["check", component(package).to_str().unwrap()]).ok();
+        let checked = run(&["check", component(package).to_str().unwrap(), "--deadline=2m"]).ok();
         assert!(checked.lines().any(|line| line.starts_with(remark) && line.contains("100 random bytes")), "{checked}");
         assert!(!checked.contains(absent), "{checked}");
     }

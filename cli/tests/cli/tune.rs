@@ -53,7 +53,7 @@ async fn tune_gives_steps_by_which_no_read_fails() {
     assert!(all["server_memory"].as_u64() < some["server_memory"].as_u64(), "{tuned}");
     let dictionary = Path::new(report["dictionary"].as_str().unwrap());
     assert_eq!(dictionary.metadata().unwrap().permissions().mode() & 0o077, 0);
-    let check = ["check", zstd, "--setting-file", &format!("dictionary={}", dictionary.display())];
+    let check = ["check", zstd, "--deadline=2m", "--setting-file", &format!("dictionary={}", dictionary.display())];
     on(&url, &check).ok();
 
     let [_, _, last] = report["steps"].as_array().unwrap().as_slice() else { panic!("{tuned}") };
