@@ -128,7 +128,7 @@ tests:
           - exp_labels: { instance: bad, cache: pages, severity: warning }
             exp_annotations:
               summary: "bad discards 50% of the values that it computes for pages."
-              description: "Computing takes longer than the claim lasts, or the entries are invalidated meanwhile."
+              description: "The entries are set or invalidated meanwhile, or their claims expire: see the fallback expired_claim."
 
   - name: a failover is no outage
     interval: 1m

@@ -103,7 +103,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} discards {{ $value | humanizePercentage }} of the values that it computes for {{ $labels.cache }}."
-          description: "Computing takes longer than the claim lasts, or the entries are invalidated meanwhile."
+          description: "The entries are set or invalidated meanwhile, or their claims expire: see the fallback expired_claim."
 
   - name: bellwether-store
     rules:
