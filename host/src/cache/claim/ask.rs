@@ -115,12 +115,12 @@ impl Claimant<'_> {
             .into_iter()
             .map(|(position, lease)| async move { lease.abandon(None).await.ok().map(|_| (position, lease.key.clone())) })
             .collect();
-        let released: Vec<_> = join_all(releases).await.into_iter().flatten().collect();
-        let keys: Vec<_> = released.iter().map(|(_, key)| &**key).collect();
+        let freed: Vec<_> = join_all(releases).await.into_iter().flatten().collect();
+        let keys: Vec<_> = freed.iter().map(|(_, key)| &**key).collect();
         if keys.is_empty() {
             return;
         }
-        for (reply, (position, _)) in self.request(&keys, question).await.0.into_iter().zip(&released) {
+        for (reply, (position, _)) in self.request(&keys, question).await.0.into_iter().zip(&freed) {
             if let Some(place) = replies.get_mut(*position) {
                 *place = reply;
             }

@@ -120,9 +120,9 @@ impl Claimant<'_> {
 /// Waits until this caller is the poller, and returns the number of its poll. The caller's wait for news has left the waker.
 async fn turn_to_poll(place: &Place) -> u64 {
     let begin = |stalled_at| place.change(|record| record.begin_poll(place.id, stalled_at).ok_or(record.flight.polls));
-    let mut begun = begin(None);
+    let mut turn = begin(None);
     loop {
-        begun = match begun {
+        turn = match turn {
             Ok(poll) => return poll,
             Err(polls) => tokio::select! {
                 biased;

@@ -26,14 +26,14 @@ pub(in crate::cache) struct ClaimGuard {
 
 impl Cache {
     /// Holds the claim of a get, which has read the entry `seen`.
-    pub(in crate::cache) fn guard_claim(&self, mut lease: ClaimLease, seen: &[u8]) -> Box<ClaimGuard> {
+    pub(in crate::cache) fn guard_claim(&self, mut lease: ClaimLease, seen: &[u8]) -> ClaimGuard {
         self.inner.metrics.claim();
         let (known, kept) = lease.stale.take().map_or_else(|| (tags(seen), None), |stale| (tags(&stale.bytes), stale.kept));
         let memory = self.inner.expiry.rules.memory();
         // The store measured `kept` after the request was sent, so the entry does not expire before this.
         let may_expire_at = after(lease.requested_at, kept.map_or(memory, |kept| kept.min(memory)));
         let preconditions = TagPreconditions { began: Some(lease.requested_at), known };
-        Box::new(ClaimGuard { pending: PendingClaim { claim: lease.claim, may_expire_at, preconditions }, lease })
+        ClaimGuard { pending: PendingClaim { claim: lease.claim, may_expire_at, preconditions }, lease }
     }
 
     /// Records a claim after its reader has got the result: the reader's next set answers it.

@@ -659,7 +659,7 @@ impl<'a, 'n> Call<'a, 'n> {
             match reply {
                 // A value that was set and has become stale since the read is read again, with its tags.
                 Ok(ClaimReply::Claimed(lease)) if lease.stale.is_none() => {
-                    self.report(position, Event::Claimed, Held::Lease(lease))
+                    self.report(position, Event::Claimed, Held::Lease(lease));
                 }
                 Ok(_) => self.report(position, Event::Busy, Held::Nothing),
                 Err(error) => self.report(position, Event::Failed(error), Held::Nothing),
@@ -856,7 +856,7 @@ impl Claimant<'_> {
             Action::Claim { stale: Some(stale), early } if purpose == Purpose::Get => {
                 let largest = cache.largest_successor(&stale);
                 match self.ask_one(key, Question { expected: Expected::DueValue, seen: Some(&stale), early, largest }).await? {
-                    ClaimReply::Claimed(lease) => (Event::Claimed, Held::Guard(cache.guard_claim(lease, &stale))),
+                    ClaimReply::Claimed(lease) => (Event::Claimed, Held::Guard(Box::new(cache.guard_claim(lease, &stale)))),
                     // The entry was replaced since it was read, and a tag may have invalidated its successor.
                     ClaimReply::Hit(now) if EntryHeader::identity(&now) != EntryHeader::identity(&stale) => {
                         (cache.validate(key, Some(now)).await?.map_or(Event::Busy, Event::Served), Held::Nothing)

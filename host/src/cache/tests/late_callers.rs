@@ -127,6 +127,6 @@ async fn follower_of_an_increment_gives_up_if_its_leader_stands_still() {
     let turn = contract::revise(&cache, "a", None).await.unwrap();
     let add = || timeout(60 * SECOND, cache.increment("a", 1, Some(SECOND)));
     let follower = async { (add().await, began.elapsed()) };
-    let (_, (followed, time), ()) = tokio::join!(biased; add(), follower, async { drop(turn) });
-    assert!(followed.unwrap().unwrap_err().may_have_happened() && time < 15 * SECOND, "{time:?}");
+    let (_, (sum, time), ()) = tokio::join!(biased; add(), follower, async { drop(turn) });
+    assert!(sum.unwrap().unwrap_err().may_have_happened() && time < 15 * SECOND, "{time:?}");
 }
