@@ -202,7 +202,7 @@ impl From<GuestError> for Failure {
             GuestError::Trapped { .. } | GuestError::Memory { .. } | GuestError::Exception { .. } => status::TRAPPED,
             GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => status::DEADLINE,
             GuestError::Directory { .. } => status::NO_INPUT,
-            GuestError::Quota { .. } | GuestError::NoRoom { .. } => status::LIMIT,
+            GuestError::Quota { .. } | GuestError::NoRoom { .. } | GuestError::Overloaded { .. } => status::LIMIT,
             GuestError::Closed { .. } => status::UNAVAILABLE,
             _ => status::UNUSABLE,
         };

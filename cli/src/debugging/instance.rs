@@ -103,6 +103,10 @@ impl Observer for Instance {
         self.debugger.epoch(store);
     }
 
+    fn suspended(&self, is_computing: bool) {
+        self.state.lock().is_yielding = is_computing;
+    }
+
     fn wait(self: Arc<Self>, describe: &mut dyn FnMut() -> Awaited) -> Option<Box<dyn Send>> {
         let state = &mut *self.state.lock();
         state.last_wait += 1;

@@ -63,6 +63,23 @@ fn deadline_tells_a_sleep_from_a_loop() {
 }
 
 #[test]
+fn deadline_during_a_collection_says_that_the_guest_was_computing() {
+    // The live objects nearly fill half of the heap, so the guest does little else than collect.
+    let text = r#"(component
+        (core module $m (type $node (struct (field anyref) (field i64)))
+            (func (export "run") (local $n i32) (local $list anyref)
+                (loop (local.set $list (struct.new $node (local.get $list) (i64.const 0)))
+                    (br_if 0 (i32.lt_u (local.tee $n (i32.add (local.get $n) (i32.const 1))) (i32.const 131000))))
+                (loop (drop (struct.new $node (local.get $list) (i64.const 0))) (br 0))))
+        (core instance $i (instantiate $m))
+        (func (export "run") (canon lift (core func $i "run"))))"#;
+    let file = NamedTempFile::new().unwrap();
+    fs::write(&file, wat::parse_str(text).unwrap()).unwrap();
+    let said = on("memory:", &["call", path(&file), "run()", "--timeout", "3s"]).failed(124);
+    assert_says(&said, &["the guest was computing"]);
+}
+
+#[test]
 fn signal_shows_where_a_plugin_without_a_deadline_was() {
     let redis = redis();
     let process = start(&redis.url(), &["call", &built("test-plugin"), r#"misbehave("hold a; loop")"#]);

@@ -16,7 +16,7 @@ pub(crate) fn describe() {
         describe_counter!(REQUESTS, Unit::Count, "requests of a tenant to the store");
         describe_counter!(READ, Unit::Bytes, "bytes that a tenant read from the store");
         describe_counter!(WRITTEN, Unit::Bytes, "bytes that a tenant wrote to caches");
-        describe_counter!(REFUSALS, Unit::Count, "refusals by a quota of a tenant");
+        describe_counter!(REFUSALS, Unit::Count, "refusals by a quota of a tenant, or for overload");
     }
 }
 

@@ -355,10 +355,14 @@ impl Account {
     /// Counts a refusal by a quota, and returns its error.
     #[allow(clippy::unnecessary_box_returns, reason = "all errors have it in a box")]
     pub(crate) fn refusal(&self, setting: &'static str, allowed: String, renews_in: Option<Duration>) -> Box<SpentQuota> {
-        if let Some(metrics) = &self.metrics {
-            metrics.refused(setting);
-        }
+        self.count_refusal(setting);
         Box::new(SpentQuota { tenant: self.id.to_string(), setting, allowed, renews_in })
+    }
+
+    pub(crate) fn count_refusal(&self, reason: &'static str) {
+        if let Some(metrics) = &self.metrics {
+            metrics.refused(reason);
+        }
     }
 
     fn report(&self, metric: fn(&TenantMetrics) -> &Metric, by: u64) {

@@ -25,7 +25,9 @@ pub(crate) struct Footprint {
     /// Its component instances that can have handles.
     pub(crate) handle_tables: u64,
     /// Whether it has objects or exceptions. All its modules share one heap for them, which is as large a mapping as a memory.
-    pub(super) has_heap: bool,
+    pub(crate) has_heap: bool,
+    /// Whether it declares types of objects.
+    pub(crate) has_objects: bool,
     pub(super) has_shared_memory: bool,
     /// Instances of modules that were passed around. Each counts as the largest one.
     unknown: u64,
@@ -47,9 +49,10 @@ impl Footprint {
         let mut parser = Parser::new(0);
         parser.set_features(WasmFeatures::all());
         let (mut scope, mut outer, mut largest) = (Scope::default(), Vec::new(), 0_u64);
-        let (mut has_heap, mut has_shared_memory) = (false, false);
+        let (mut has_heap, mut has_objects, mut has_shared_memory) = (false, false, false);
         for payload in parser.parse_all(bytes) {
             match payload.inspect(|payload| has_heap |= needs_heap(payload))? {
+                types @ Payload::TypeSection(_) => has_objects |= needs_heap(&types),
                 Payload::MemorySection(memories) => {
                     has_shared_memory |= memories.into_iter().flatten().any(|memory| memory.shared);
                 }
@@ -71,7 +74,13 @@ impl Footprint {
             }
         }
         let all = scope.components.pop().unwrap_or_default();
-        Ok(Self { bytes: all.bytes.saturating_add(all.unknown.saturating_mul(largest)), has_heap, has_shared_memory, ..all })
+        Ok(Self {
+            bytes: all.bytes.saturating_add(all.unknown.saturating_mul(largest)),
+            has_heap,
+            has_objects,
+            has_shared_memory,
+            ..all
+        })
     }
 
     fn add(&mut self, part: Option<&Self>) {

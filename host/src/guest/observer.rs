@@ -41,6 +41,9 @@ pub trait Observer: fmt::Debug + Send + Sync {
     /// An epoch has ended while the guest computed, or while it waited before that.
     fn epoch(&self, _store: StoreContext<'_, Host>) {}
 
+    /// A guest with a heap has left its thread. A collection `is_computing`, although it ends no epoch.
+    fn suspended(&self, _is_computing: bool) {}
+
     /// A call begins that can wait for another holder. The result is dropped when that call ends.
     fn wait(self: Arc<Self>, _describe: &mut dyn FnMut() -> Awaited) -> Option<Box<dyn Send>> {
         None

@@ -141,6 +141,17 @@ pub enum GuestError {
         /// The stack at the throw, one line for each frame; empty if unknown.
         backtrace: String,
     },
+    /// So many calls of the guest wait for a processor that this one would miss its deadline. Nothing of the call has run, so it is
+    /// safe to repeat.
+    #[error(
+        "the guest {guest:?} is overloaded, so this call would miss its `deadline` and was not started: try again later, \
+         or give its tenant more `cores` or more processes"
+    )]
+    #[non_exhaustive]
+    Overloaded {
+        /// The guest's name.
+        guest: String,
+    },
 }
 
 /// An error with which a function of the platform ends its guest, and which keeps its type for the guest's caller. Any other error of

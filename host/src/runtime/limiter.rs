@@ -6,9 +6,11 @@ use futures_util::future::BoxFuture;
 use tokio_util::task::TaskTracker;
 use wasmtime::{Engine, Store};
 
-use super::call::compute_threads::{RecentMoves, Run};
+use super::call::compute_threads::{Placement, Run};
+use super::call::scheduler::Treatment;
 use super::call::supervisor::{Deadline, Supervisor};
 use super::error::GuestError;
+use super::instance::heap::keeping_turns;
 use super::instance::limits::GuestMeter;
 use super::metrics;
 use crate::engine::EpochTicker;
@@ -50,7 +52,7 @@ use crate::error::{Error, Invalid};
 #[derive(Clone)]
 pub struct GuestLimiter {
     ticker: Arc<EpochTicker>,
-    moves: Arc<RecentMoves>,
+    placement: Arc<Placement>,
     ending: TaskTracker,
 }
 
@@ -67,7 +69,7 @@ impl GuestLimiter {
         })?;
         let ending = TaskTracker::new();
         ending.close();
-        Ok(Self { ticker: Arc::new(ticker), moves: Arc::default(), ending })
+        Ok(Self { ticker: Arc::new(ticker), placement: Arc::default(), ending })
     }
 
     /// Runs guest code until it returns, until it exceeds a limit, or until this future is dropped. `name` is the guest's in errors, and `meter`
@@ -90,10 +92,11 @@ impl GuestLimiter {
         GuestMeter::attach(&mut store, meter);
         let (ticker, guest) = (Arc::clone(&self.ticker), name.to_owned());
         meter(store.data_mut()).begin_call();
-        let deadline = meter(store.data_mut()).limits.deadline;
+        let deadline = meter(store.data_mut()).limits.deadline.map(Deadline::after);
         let work = async move {
             let _ticking = ticker.keep_ticking();
-            match call(&mut store).await {
+            let end = keeping_turns(call(&mut store).as_mut(), &ticker, None).await;
+            match end {
                 Ok(returned) => Ok((store, returned)),
                 Err(why) => {
                     let meter = meter(store.data_mut());
@@ -101,8 +104,9 @@ impl GuestLimiter {
                 }
             }
         };
-        let running = Run::new(Box::pin(work), Arc::clone(&self.moves), self.ending.clone());
-        let supervisor = Supervisor { guest: name, deadline: deadline.map(Deadline::after), account: None, is_measured: false };
+        let treatment = Treatment { deadline: deadline.map(|deadline| deadline.at), ..Treatment::default() };
+        let running = Run::new(Box::pin(work), treatment, Arc::clone(&self.placement), self.ending.clone());
+        let supervisor = Supervisor { guest: name, deadline, account: None, is_measured: false };
         metrics::counted(supervisor.watch(running)).await
     }
 

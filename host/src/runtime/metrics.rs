@@ -53,6 +53,11 @@ pub(super) fn counted<R>(run: impl Future<Output = Result<R, GuestError>>) -> im
     run.inspect(move |end| counted.end(end.as_ref().err()))
 }
 
+/// Counts a run that ends before it begins.
+pub(super) fn count_refused(why: &GuestError) {
+    Running::begin().end(Some(why));
+}
+
 /// A run that is counted. One that is dropped was cancelled.
 struct Running {
     began: Instant,
@@ -81,6 +86,7 @@ impl ErrorType for GuestError {
             Self::Start { .. } | Self::NoRoom { .. } | Self::Directory { .. } => "start",
             Self::Quota { .. } | Self::TooDeep { .. } => "quota",
             Self::Closed { .. } | Self::Withdrawn { .. } => "closed",
+            Self::Overloaded { .. } => "overloaded",
         }
     }
 }

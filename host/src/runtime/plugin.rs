@@ -356,7 +356,7 @@ impl<W: PluginWorld> PluginInstance<W> {
     /// Calls a function, as [`Plugin::call`] does. The limits are for each call. After an error, and after a call whose future was dropped, the
     /// instance has ended.
     ///
-    /// The quota `calls` never refuses an instance that holds a lock or a claim, because the other calls may wait for that. If
+    /// The quota `calls` and overload never refuse an instance that holds a lock or a claim, because the other calls may wait for that. If
     /// something else refuses it, it ends and releases them. An instance that holds nothing stays.
     ///
     /// # Errors
@@ -398,7 +398,7 @@ impl<W: PluginWorld> PluginInstance<W> {
     {
         let live = &self.live;
         let is_holder = || live.as_ref().and_then(|held| held.with(|live| live.0.sandbox.holds_locks())).unwrap_or(false);
-        let call = match self.loaded.admit_with(&self.settings, Permits::default(), is_holder).await {
+        let mut call = match self.loaded.admit_with(&self.settings, Permits::default(), is_holder).await {
             Ok(call) => call,
             Err(why) => {
                 if is_holder() {
@@ -407,6 +407,7 @@ impl<W: PluginWorld> PluginInstance<W> {
                 return Err(why);
             }
         };
+        call.keeps_instance = true;
         let held = self.live.take().ok_or_else(|| {
             GuestError::start(&self.loaded.name, "this instance has ended in an earlier call: start another one")
         })?;

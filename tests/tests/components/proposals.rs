@@ -1,8 +1,9 @@
 //! Guests with exceptions, with garbage collection, and with a deep recursion.
 
-use std::time::Duration;
+use std::future::poll_fn;
+use std::time::{Duration, Instant};
 
-use bellwether::runtime::{CallLimits, Plugin};
+use bellwether::runtime::{CallLimits, CallMeter, Plugin};
 use bellwether::{GuestError, Runtime, Tenant, call};
 
 use crate::fixtures::{CLUSTER, granted, unlisted, within};
@@ -84,6 +85,39 @@ async fn heap_counts_towards_the_memory_of_its_call_and_of_its_tenant() {
         let usage = tenant.usage();
         assert!(usage.memory == 0 && (1 << 20..=max).contains(&usage.peak_memory), "{usage:?}");
     }
+}
+
+#[tokio::test]
+async fn heap_begins_as_large_as_its_limits_can_spare() {
+    const PAGE: u64 = 64 << 10;
+    let runtime = runtime().await;
+    for (id, policy, heap) in [
+        ("usual", granted(), 16 * PAGE),
+        ("small", within(CallLimits::default().memory(8 << 20)), 4 * PAGE),
+        ("tiny", within(CallLimits::default().memory(2 * PAGE)), PAGE),
+        ("tenant", with_quotas(|quotas| quotas.memory(1 << 20)), PAGE),
+    ] {
+        let plugin = load(&runtime.tenant(id, policy).unwrap(), &n_times(CYCLE)).await;
+        // Often enough to get into the pool.
+        for _ in 0..100 {
+            let (end, usage) = CallMeter::default().measure(call!(plugin, call_run(100))).await;
+            assert_eq!((end, usage.peak_memory), (Ok(0), PAGE + heap), "{id}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn collection_gives_its_turn_away_only_when_an_epoch_ends() {
+    let tenant = unlisted(&runtime().await, within(CallLimits::default().memory(1 << 20)));
+    let plugin = load(&tenant, &n_times(CYCLE)).await;
+    let (began, mut polls, mut call) = (Instant::now(), 0, Box::pin(call!(plugin, call_run(500))));
+    let counted = poll_fn(|cx| {
+        polls += 1;
+        call.as_mut().poll(cx)
+    });
+    assert_eq!(counted.await, Ok(0));
+    let epochs = began.elapsed().as_millis() / 5;
+    assert!(polls <= epochs + 5, "{polls} polls in {epochs} epochs");
 }
 
 #[tokio::test]

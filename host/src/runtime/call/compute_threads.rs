@@ -3,14 +3,18 @@
 //! A guest begins on its caller's task: most guests wait nearly all the time, and there an answer of the store needs no second thread to reach
 //! them. A guest that computes moves to threads of its own, which have a lower priority, and stays there until it ends. Otherwise as many
 //! looping guests as tokio has workers would delay every other task of the process by an epoch for each of them.
+//!
+//! A guest also moves when its tenant has used more than its cores. So the [`scheduler`] knows all calls that wait for a processor.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
@@ -19,10 +23,12 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
 use super::context::CallContext;
-use crate::account::short_pauses;
+use super::scheduler::{self, GuestQueue, HOLDS_LOCKS, Treatment};
+use crate::account::{Account, machine_cores, short_pauses};
 use crate::engine::check_for_thread;
 use crate::system::priority;
 use crate::system::processor::thread_time;
+use crate::util::lock;
 
 /// How long a guest can compute on its caller's thread at a stretch. Somewhat less than an epoch, after which it yields.
 const BURST: Duration = Duration::from_millis(4);
@@ -51,6 +57,8 @@ fn threads() -> Option<&'static Runtime> {
 
 fn start_threads() -> Option<Runtime> {
     let mut threads = Builder::new_multi_thread();
+    // A new task has to reach the scheduler before the next turn begins.
+    threads.global_queue_interval(1);
     // Guests that compute yield only at their epochs. By default, timers and sockets would wait for 61 of them.
     threads.thread_name("bellwether-guest").enable_all().event_interval(2).on_thread_start(|| {
         if let Err(why) = priority::lower_for_thread() {
@@ -59,7 +67,10 @@ fn start_threads() -> Option<Runtime> {
         short_pauses::allow_on_this_thread();
     });
     // tokio panics if its first thread does not start, and another process may take the last one after the check.
-    let built = check_for_thread().ok().and_then(|()| catch_unwind(AssertUnwindSafe(|| threads.build())).ok()?.ok());
+    let mut built = check_for_thread().ok().and_then(|()| catch_unwind(AssertUnwindSafe(|| threads.build())).ok()?.ok());
+    if let Some(useless) = built.take_if(|built| scheduler::start(built.metrics().num_workers()).is_err()) {
+        useless.shutdown_background();
+    }
     if built.is_none() {
         tracing::warn!("guests that compute have no threads of their own: raise `ulimit -u` and `ulimit -n`");
     }
@@ -67,8 +78,20 @@ fn start_threads() -> Option<Runtime> {
 }
 
 thread_local! {
-    /// When the poll of a guest on its caller's task began.
+    /// When the poll of a guest began.
     static RESUMED: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// Whether that poll has ended because its epoch did.
+    static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(super) fn note_resumed(at: Option<Instant>) {
+    RESUMED.set(at);
+    HAS_YIELDED.set(false);
+    HOLDS_LOCKS.set(None);
+}
+
+pub(crate) fn note_yield() {
+    HAS_YIELDED.set(true);
 }
 
 /// Whether the guest on this thread has only just been resumed. An epoch that has passed while it waited is no reason to yield.
@@ -93,9 +116,14 @@ pub(crate) fn at_home<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// How many of a guest's runs have moved to the threads lately. If many have, the next ones begin there.
+/// Where the runs of one guest compute. It counts those that have moved to the threads lately. If many have, the next ones begin there.
 #[derive(Debug, Default)]
-pub(crate) struct RecentMoves(Mutex<Option<Period>>);
+pub(crate) struct Placement {
+    period: Mutex<Option<Period>>,
+    /// The runs on their callers' tasks whose last poll took a whole epoch. In a burst, all runs begin before the first one moves.
+    about_to_move: AtomicUsize,
+    pub(super) queue: GuestQueue,
+}
 
 #[derive(Debug)]
 struct Period {
@@ -110,22 +138,43 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// The part of the runs that have to move: one in this many.
 const MANY: u32 = 4;
 
-impl RecentMoves {
+/// Each move has cost the threads that serve everybody up to two epochs. So a core has only one in this time, after a few at once.
+const BETWEEN_MOVES: Duration = Duration::from_millis(50);
+const MOVES_AT_ONCE: usize = 4;
+
+impl Period {
+    fn has_few_moves(&self, now: Instant) -> bool {
+        let for_each_core = || MOVES_AT_ONCE as u128 + (now - self.began).as_millis() / BETWEEN_MOVES.as_millis();
+        self.moves == 0 || (self.moves * MANY < self.runs && u128::from(self.moves) < for_each_core() * machine_cores() as u128)
+    }
+}
+
+impl Placement {
+    pub(crate) fn of(account: &Arc<Account>, guest: &str) -> Arc<Self> {
+        Arc::new(Self { period: Mutex::default(), about_to_move: AtomicUsize::new(0), queue: GuestQueue::of(account, guest) })
+    }
+
+    /// Whether the next run would have to wait with those on the threads.
+    pub(super) fn would_queue(&self) -> bool {
+        let has_many_moves = || lock(&self.period).as_ref().is_some_and(|period| !period.has_few_moves(Instant::now()));
+        self.queue.was_used() && (self.queue.owes_pause().is_some() || has_many_moves())
+    }
+
     /// Counts a run on its caller's task, unless it had better begin on the threads.
     fn begin_here(&self) -> bool {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = lock(&self.period);
         let now = Instant::now();
         let period = match &mut *period {
             Some(period) if now - period.began < PERIOD => period,
             ended => ended.insert(Period { began: now, runs: 0, moves: 0 }),
         };
-        let begins_here = period.moves == 0 || period.moves * MANY < period.runs;
+        let begins_here = period.has_few_moves(now) && self.about_to_move.load(Relaxed) < MOVES_AT_ONCE * machine_cores();
         period.runs = period.runs.saturating_add(u32::from(begins_here));
         begins_here
     }
 
     fn record(&self) {
-        if let Some(period) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(period) = &mut *lock(&self.period) {
             period.moves += 1;
         }
     }
@@ -136,7 +185,11 @@ impl RecentMoves {
 pub(crate) struct Run<T> {
     state: RunState<T>,
     computed: Computed,
-    moves: Arc<RecentMoves>,
+    treatment: Treatment<T>,
+    is_about_to_move: bool,
+    /// Only a process without the threads pauses here.
+    pause: Option<BoxFuture<'static, ()>>,
+    placement: Arc<Placement>,
     ending: TaskTracker,
 }
 
@@ -156,20 +209,66 @@ enum RunState<T> {
 type EndToken = Arc<Mutex<Option<TaskTrackerToken>>>;
 
 impl<T: Send + 'static> Run<T> {
-    pub(crate) fn new(run: BoxFuture<'static, T>, moves: Arc<RecentMoves>, ending: TaskTracker) -> Self {
-        let state = if moves.begin_here() { RunState::Here(run) } else { RunState::on_threads(run) };
-        Self { state, computed: Computed::default(), moves, ending }
+    pub(crate) fn new(
+        run: BoxFuture<'static, T>,
+        treatment: Treatment<T>,
+        placement: Arc<Placement>,
+        ending: TaskTracker,
+    ) -> Self {
+        let mut run = Self::in_state(RunState::Here(run), treatment, placement, ending);
+        if !run.placement.begin_here() {
+            run.move_to_threads();
+        }
+        run
+    }
+
+    fn in_state(state: RunState<T>, treatment: Treatment<T>, placement: Arc<Placement>, ending: TaskTracker) -> Self {
+        let computed = Computed::default();
+        Self { state, computed, treatment, is_about_to_move: false, pause: None, placement, ending }
+    }
+
+    fn move_to_threads(&mut self) {
+        let Some(threads) = threads() else { return };
+        self.set_about_to_move(false);
+        self.state = match std::mem::replace(&mut self.state, RunState::Nowhere) {
+            RunState::Here(run) => {
+                let (guest, treatment) = (Arc::clone(&self.placement), std::mem::take(&mut self.treatment));
+                let run = async move { guest.queue.run(run, treatment).await };
+                RunState::on_task(threads.handle(), Box::pin(HOME.scope(home(), run)))
+            }
+            elsewhere => elsewhere,
+        };
+    }
+
+    /// Polls a run that is on its caller's task, or moves it.
+    fn poll_here(&mut self, cx: &mut Context<'_>) -> Poll<T> {
+        if self.pause.is_none()
+            && let Some(account) = self.placement.queue.owes_pause().cloned()
+        {
+            self.move_to_threads();
+            self.pause = matches!(self.state, RunState::Here(_)).then(|| async move { account.pause().await }.boxed());
+        }
+        let RunState::Here(run) = &mut self.state else { return Poll::Pending };
+        if let Some(pause) = &mut self.pause {
+            std::task::ready!(pause.as_mut().poll(cx));
+            self.pause = None;
+        }
+        let clock = self.computed.clock();
+        note_resumed(if let Clock::Wall(began) = clock { Some(began) } else { None });
+        let polled = run.as_mut().poll(cx);
+        if polled.is_pending() {
+            (self.treatment.refusal, self.treatment.may_hold_locks) = (None, HOLDS_LOCKS.get() != Some(false));
+            self.set_about_to_move(HAS_YIELDED.get() && clock.elapsed() > BURST);
+            if self.computed.end_poll(clock) {
+                self.placement.record();
+                self.move_to_threads();
+            }
+        }
+        polled
     }
 }
 
 impl<T: Send + 'static> RunState<T> {
-    fn on_threads(run: BoxFuture<'static, T>) -> Self {
-        match threads() {
-            Some(threads) => Self::on_task(threads.handle(), Box::pin(HOME.scope(home(), run))),
-            None => Self::Here(run),
-        }
-    }
-
     fn on_task(runtime: &Handle, run: BoxFuture<'static, T>) -> Self {
         let end = EndToken::default();
         // Dropped in this order.
@@ -193,21 +292,15 @@ impl<T: Send + 'static> Future for Run<T> {
             && CallContext::is_running_here()
             && let Some(home) = home()
         {
-            let (state, computed) = (std::mem::replace(&mut this.state, RunState::Nowhere), std::mem::take(&mut this.computed));
-            let apart = Self { state, computed, moves: Arc::clone(&this.moves), ending: this.ending.clone() };
+            let stand_in =
+                Self::in_state(RunState::Nowhere, Treatment::default(), Arc::clone(&this.placement), this.ending.clone());
+            let apart = std::mem::replace(this, stand_in);
             this.state = RunState::on_task(&home, Box::pin(apart));
         }
-        if let RunState::Here(run) = &mut this.state {
-            let clock = this.computed.clock();
-            RESUMED.set(if let Clock::Wall(began) = clock { Some(began) } else { None });
-            let polled = run.as_mut().poll(cx);
-            if polled.is_ready() || !this.computed.end_poll(clock) {
-                return polled;
-            }
-            this.moves.record();
-            if let RunState::Here(run) = std::mem::replace(&mut this.state, RunState::Nowhere) {
-                this.state = RunState::on_threads(run);
-            }
+        if matches!(this.state, RunState::Here(_))
+            && let Poll::Ready(end) = this.poll_here(cx)
+        {
+            return Poll::Ready(end);
         }
         match &mut this.state {
             RunState::There { task, .. } => match std::task::ready!(Pin::new(task).poll(cx)) {
@@ -218,13 +311,21 @@ impl<T: Send + 'static> Future for Run<T> {
                     Err(_) => Poll::Pending,
                 },
             },
-            // It was stopped, or there are no threads. Then the poll above has registered the waker.
+            // It was stopped, or is still here. Then the poll above has registered the waker.
             RunState::Here(_) | RunState::Ending(_) | RunState::Nowhere => Poll::Pending,
         }
     }
 }
 
 impl<T> Run<T> {
+    fn set_about_to_move(&mut self, is: bool) {
+        match (std::mem::replace(&mut self.is_about_to_move, is), is) {
+            (false, true) => _ = self.placement.about_to_move.fetch_add(1, Relaxed),
+            (true, false) => _ = self.placement.about_to_move.fetch_sub(1, Relaxed),
+            _ => {}
+        }
+    }
+
     /// Whether it has ended on its task, so that a poll only fetches the result.
     pub(crate) fn has_result(&self) -> bool {
         matches!(&self.state, RunState::There { task, .. } if task.is_finished())
@@ -232,6 +333,8 @@ impl<T> Run<T> {
 
     /// Ends it without a result.
     pub(crate) fn stop(&mut self) {
+        self.set_about_to_move(false);
+        self.pause = None;
         match std::mem::replace(&mut self.state, RunState::Nowhere) {
             RunState::There { task, end } => {
                 *end.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.ending.token());
@@ -345,9 +448,16 @@ mod tests {
         assert!((0..1_000).any(|_| computed.add(SHORT, now)), "all the time");
     }
 
+    #[test]
+    fn moves_are_bounded_however_many_runs_stay() {
+        let began = Instant::now();
+        let period = Period { began, runs: u32::MAX, moves: (MOVES_AT_ONCE * machine_cores()).try_into().unwrap() };
+        assert!(!period.has_few_moves(began) && period.has_few_moves(began + BETWEEN_MOVES));
+    }
+
     #[tokio::test]
     async fn run_that_computes_moves_to_the_threads_and_keeps_its_result() {
-        let moves = Arc::new(RecentMoves::default());
+        let placement = Arc::new(Placement::default());
         let thread = || std::thread::current().name().unwrap_or_default().to_owned();
         let work = async move {
             let first = thread();
@@ -362,9 +472,9 @@ mod tests {
             (first, thread())
         };
         let here = thread();
-        let end = Run::new(Box::pin(work), Arc::clone(&moves), TaskTracker::new()).await;
+        let end = Run::new(Box::pin(work), Treatment::default(), Arc::clone(&placement), TaskTracker::new()).await;
         assert_eq!(end, (here, "bellwether-guest".to_owned()));
-        let next = Run::new(Box::pin(async move { thread() }), moves, TaskTracker::new()).await;
+        let next = Run::new(Box::pin(async move { thread() }), Treatment::default(), placement, TaskTracker::new()).await;
         assert_eq!(next, "bellwether-guest", "the next run begins there");
     }
 
@@ -372,16 +482,17 @@ mod tests {
     async fn dropped_run_ends_before_the_tracker_is_idle() {
         let (ending, held) = (TaskTracker::new(), Arc::new(()));
         ending.close();
-        let moves = Arc::new(RecentMoves::default());
-        moves.begin_here();
-        moves.record();
+        let placement = Arc::new(Placement::default());
+        placement.begin_here();
+        placement.record();
         let theirs = Arc::clone(&held);
         let mut run = Box::pin(Run::new(
             Box::pin(async move {
                 std::future::pending::<()>().await;
                 drop(theirs);
             }),
-            moves,
+            Treatment::default(),
+            placement,
             ending.clone(),
         ));
         assert!(futures_util::poll!(run.as_mut()).is_pending());

@@ -1,16 +1,16 @@
 //! Takes a call of a guest from its admission to its result. Programs, plugins and HTTP handlers all take these steps:
 //!
 //! 1. [`Loaded::admit`] waits for a *turn*, the permit of the tenant's quota `calls`. The deadline begins then. An HTTP request
-//!    brings its permit of `http_concurrency` along.
+//!    brings its permit of `http_concurrency` along. A call is refused here if its guest is overloaded.
 //! 2. [`Loaded::reserve`] waits until the process has the capacity for an instance. A call skips this if it finds an instance.
-//! 3. [`Loaded::run`] runs the guest within the tenant's quotas.
+//! 3. [`Loaded::run`] runs the guest within the tenant's quotas. The [`scheduler`] orders the calls that compute.
 //!
 //! A [`Call`] owns all its [`Permits`]. Its caller can stop polling at any point, and others must not wait for these permits then. So
 //! the deadline and the removal of the tenant close a call from outside: by [`Permits::wait`] in a queue, and by [`supervisor`] later.
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -20,6 +20,7 @@ use self::compute_threads::Run;
 use self::context::CallContext;
 use self::meter::Meters;
 use self::permits::Permits;
+use self::scheduler::Treatment;
 use self::supervisor::{Deadline, Supervisor};
 use super::instance::Capacity;
 use super::load::Loaded;
@@ -35,6 +36,8 @@ pub(super) mod compute_threads;
 pub(super) mod context;
 pub(super) mod meter;
 pub(super) mod permits;
+pub(super) mod relay;
+pub(super) mod scheduler;
 pub(super) mod supervisor;
 
 /// The most calls around a call. It ends a recursion also in a tenant without quotas.
@@ -46,6 +49,8 @@ pub(crate) struct Call {
     pub(super) deadline: Option<Deadline>,
     pub(super) reuse: u32,
     pub(super) fits_pool: bool,
+    /// Whether its instance has to outlive a refusal. Overload can then refuse it only in its admission.
+    pub(super) keeps_instance: bool,
     /// Each takes a descriptor in each instance.
     directories: u64,
     permits: Permits,
@@ -61,15 +66,15 @@ impl Loaded {
         self.admit_with(run, Permits::default(), || false)
     }
 
-    /// The same for a request, or for an instance that may hold a lock. `is_holder` is asked only if no turn is free.
+    /// The same for a request, or for an instance that may hold a lock. `is_holder` is asked only if no turn is free, or in overload.
     pub(super) async fn admit_with(
         &self,
         run: &GuestRun,
         mut permits: Permits,
-        is_holder: impl FnOnce() -> bool,
+        is_holder: impl Fn() -> bool,
     ) -> Result<Call, GuestError> {
         let (account, turns, outer) = (self.account(), &self.tenant.state.calls, self.outer_call()?);
-        let turn = match permits::take_turn(turns, outer.as_deref(), is_holder) {
+        let turn = match permits::take_turn(turns, outer.as_deref(), &is_holder) {
             Ok(turn) => turn,
             // Boxed here and below, so that calls that need not wait stay small.
             Err(queues) => Box::pin(permits.wait_for_turn(self, run, queues, outer.clone())).await?,
@@ -79,10 +84,17 @@ impl Loaded {
         let running = || if outer.is_some() { Ok(()) } else { self.tenant.runtime.tenants.check_running(account.id()) };
         account.check_open().and_then(|()| running()).map_err(|why| self.closed(why))?;
         account.check_processor_time().map_err(|quota| GuestError::quota(&self.name, quota))?;
+        if outer.is_none() && self.is_overloaded(run) && !is_holder() {
+            return Err(self.placement.queue.refusal()).inspect_err(metrics::count_refused);
+        }
         account.count_call();
         let call = self.begin(run, outer, permits, Meters::current());
         call.context.meters.count_call();
         Ok(call)
+    }
+
+    fn is_overloaded(&self, run: &GuestRun) -> bool {
+        self.placement.would_queue() && self.deadline(run).is_some_and(|limit| self.placement.queue.refuses(limit))
     }
 
     /// Admits a trial start or a start in advance, which needs no turn. `meter` is a further limit.
@@ -108,6 +120,7 @@ impl Loaded {
             deadline: limits.deadline.map(Deadline::after),
             reuse: policy.reuse,
             fits_pool: MemoryPool::allows(limits.memory, limits.table),
+            keeps_instance: false,
             directories: policy.grant.directories.len() as u64,
             permits,
         }
@@ -177,8 +190,15 @@ impl Loaded {
 
     fn drive<R: Send + 'static>(&self, span: Span, call: Call, work: Work<R>) -> impl Future<Output = Result<R, GuestError>> {
         let (deadline, is_measured) = (call.deadline, !call.context.meters.is_empty());
-        let running = RunningCall { work, pause: None, call, account: Arc::clone(self.account()) }.instrument(span);
-        let run = Run::new(Box::pin(running), Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
+        let is_awaited = call.context.depth() > 1 || call.permits.turn.is_none();
+        let treatment = Treatment {
+            deadline: deadline.map(|deadline| deadline.at),
+            is_awaited,
+            may_hold_locks: call.keeps_instance,
+            refusal: if is_awaited || call.keeps_instance { None } else { Some(Err) },
+        };
+        let running = RunningCall { work, call, account: Arc::clone(self.account()) }.instrument(span);
+        let run = Run::new(Box::pin(running), treatment, Arc::clone(&self.placement), self.tenant.runtime.ending_guests.clone());
         Supervisor { guest: &self.name, deadline, account: Some(self.account()), is_measured }.watch(run)
     }
 }
@@ -186,7 +206,6 @@ impl Loaded {
 /// A call with its instance, which computes on its tenant's account. Dropping this frees all that the call has.
 struct RunningCall<R> {
     work: Work<R>,
-    pause: Option<BoxFuture<'static, ()>>,
     /// Dropped after the instance, whose releases are then under way.
     call: Call,
     account: Arc<Account>,
@@ -196,17 +215,9 @@ impl<R> Future for RunningCall<R> {
     type Output = Result<R, GuestError>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { work, pause, call: Call { context, .. }, account } = self.get_mut();
+        let Self { work, call: Call { context, .. }, account } = self.get_mut();
         let check_open = || account.check_open().map_err(|why| GuestError::closed(context.caller.guest(), why));
         check_open()?;
-        if pause.is_none() && account.must_pause() {
-            let account = Arc::clone(account);
-            *pause = Some(Box::pin(async move { account.pause().await }));
-        }
-        if let Some(pausing) = pause {
-            ready!(pausing.as_mut().poll(cx));
-            *pause = None;
-        }
         account.check_processor_time().map_err(|quota| GuestError::quota(context.caller.guest(), quota))?;
         let _measured = account.measure();
         // A removal during the poll is also the cause of a trap.

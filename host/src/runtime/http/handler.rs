@@ -7,19 +7,18 @@ use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot::{Canceled, Receiver};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::task::AtomicWaker;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::Instrument as _;
 
 use crate::runtime::GuestError;
+use crate::runtime::call::relay::Relay;
 
 /// How a handler has ended; `None` if the host panicked, or it was ended from outside.
 type End = Option<Result<(), GuestError>>;
@@ -37,17 +36,10 @@ enum State {
     Ended(End),
 }
 
-/// Passes wake-ups on to the caller only while it waits. A task that is woken while it runs is polled again for nothing, and tokio
-/// wakes another thread for it.
-struct Relay {
-    is_woken: AtomicBool,
-    caller: AtomicWaker,
-}
-
 impl Handler {
     /// A handler that runs only while its caller waits for it.
     pub(super) fn inline(work: impl Future<Output = Result<(), GuestError>> + Send + 'static, rest: Duration) -> Self {
-        let relay = Arc::new(Relay { is_woken: AtomicBool::new(true), caller: AtomicWaker::new() });
+        let relay = Relay::new();
         // After a panic the work is dropped, and nobody sees what it has left behind.
         let work = Box::pin(AssertUnwindSafe(work).catch_unwind().map(Result::ok));
         Self { state: State::Inline { work, waker: Waker::from(Arc::clone(&relay)), relay }, rest }
@@ -89,8 +81,7 @@ impl Handler {
     /// Lets one without a task do what it can do now.
     pub(super) fn advance(&mut self) {
         let State::Inline { work, relay, waker } = &mut self.state else { return };
-        relay.caller.take();
-        if relay.is_woken.swap(false, SeqCst)
+        if relay.begin_poll()
             && let Poll::Ready(end) = work.as_mut().poll(&mut Context::from_waker(waker))
         {
             self.state = State::Ended(end);
@@ -117,26 +108,6 @@ impl Drop for Handler {
         if let State::Task(task) = &self.state {
             task.abort();
         }
-    }
-}
-
-impl Relay {
-    fn wake_with(&self, cx: &Context<'_>) {
-        self.caller.register(cx.waker());
-        if self.is_woken.load(SeqCst) {
-            self.caller.wake();
-        }
-    }
-}
-
-impl Wake for Relay {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        self.is_woken.store(true, SeqCst);
-        self.caller.wake();
     }
 }
 

@@ -212,7 +212,7 @@ impl HttpGuest {
     /// that of the URI, or else `http`.
     ///
     /// The response is 400 without a host, 408 if its body stalls, 413 for one over the limit, 503 with `Retry-After` if too many requests are
-    /// handled or the machine has no room for an instance, 504 if the
+    /// handled, the handler is overloaded or the machine has no room for an instance, 504 if the
     /// handler takes too long, and 500 if it fails; the log has the reasons. If it fails after its response has begun, the body ends with an
     /// error. Dropping the future or the body ends the handler.
     ///
@@ -383,7 +383,9 @@ fn failed(why: &GuestError) -> Refusal {
     let status = match why {
         GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => StatusCode::GATEWAY_TIMEOUT,
         GuestError::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
-        GuestError::Closed { .. } | GuestError::Start { .. } | GuestError::NoRoom { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        GuestError::Closed { .. } | GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Overloaded { .. } => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
     Refusal { error: Some(why.clone()), ..Refusal::new(status, why.to_string()) }

@@ -10,7 +10,7 @@ use super::pool::Room;
 use crate::account::{Account, MemoryShare};
 use crate::engine::{Footprint, INSTANCES, MEMORIES};
 use crate::guest::{CallLimits, PolicySource as _};
-use crate::runtime::call::compute_threads::has_just_resumed;
+use crate::runtime::call::compute_threads::{has_just_resumed, note_yield};
 use crate::runtime::call::meter::Meters;
 use crate::runtime::error::MemoryRefusal;
 use crate::runtime::former_rights::GuestLimits;
@@ -151,6 +151,12 @@ impl GuestMeter {
         Room([memory_left, table_left, for_resources, self.tenant_memory.saturating_sub(used)])
     }
 
+    /// The bytes that the host may give it unasked. They are so few that neither it nor its tenant will miss them.
+    pub(crate) fn spare_memory(&self, used_by_tenant: u64) -> u64 {
+        const PART: u64 = 32;
+        (self.limits.memory / PART).min((self.tenant_memory / PART).saturating_sub(used_by_tenant))
+    }
+
     /// Reports the size of its memories to these meters, now and whenever it grows. A call may end before its instance does.
     pub(crate) fn report_to(&mut self, meters: &Meters) {
         self.call_meters.clone_from(meters);
@@ -245,7 +251,11 @@ impl ResourceLimiter for GuestMeter {
 
 /// What a guest does at the end of an epoch.
 pub(super) fn next_epoch() -> UpdateDeadline {
-    if has_just_resumed() { UpdateDeadline::Continue(1) } else { UpdateDeadline::Yield(1) }
+    if has_just_resumed() {
+        return UpdateDeadline::Continue(1);
+    }
+    note_yield();
+    UpdateDeadline::Yield(1)
 }
 
 /// `None` beyond the maximum that the component itself declares.

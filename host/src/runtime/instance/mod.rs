@@ -1,8 +1,9 @@
 //! One instance of a guest: its store, its limits, and the capacity that it takes. With reuse, it outlives its call.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
+use futures_util::future::Either;
 use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
 
@@ -23,6 +24,7 @@ use crate::engine::budget::Share;
 use crate::guest::BellwetherView as _;
 use crate::guest::observer::Observer;
 
+pub(super) mod heap;
 pub(super) mod limits;
 pub(super) mod pool;
 pub(super) mod slots;
@@ -48,6 +50,7 @@ pub(crate) struct Capacity {
 /// What guest code needs while it runs: see [`Sandbox::begin_call`].
 pub(crate) struct CallScope<'a> {
     loaded: &'a Loaded,
+    has_heap: bool,
     system_access: Option<Arc<SystemAccess>>,
     observer: Option<Arc<dyn Observer>>,
 }
@@ -65,9 +68,17 @@ impl CallScope<'_> {
     /// Awaits guest code, unless the instance loses a right that it has used. The caller pins the code, so that no function on
     /// the way keeps room for a copy of it.
     pub(super) async fn run<R>(self, guest_code: Pin<&mut impl Future<Output = R>>) -> Result<R, GuestError> {
-        let _ticking = self.loaded.code().ticker.keep_ticking();
+        let ticker = &self.loaded.code().ticker;
+        let _ticking = ticker.keep_ticking();
         let mut unfinished = InterruptOnDrop(self.observer);
-        let end = unless_withdrawn(self.system_access, guest_code).await;
+        let end = {
+            let guest_code = if self.has_heap {
+                Either::Left(heap::keeping_turns(guest_code, ticker, unfinished.0.as_deref()))
+            } else {
+                Either::Right(guest_code)
+            };
+            unless_withdrawn(self.system_access, pin!(guest_code)).await
+        };
         unfinished.0.take();
         end.map_err(|why| GuestError::Withdrawn { guest: self.loaded.name.to_string(), why })
     }
@@ -85,6 +96,7 @@ impl Sandbox {
         }
         CallScope {
             loaded,
+            has_heap: GuestState::of(host).code.component.footprint.has_heap,
             system_access: GuestState::of(host).system_access.clone(),
             observer: host.bellwether().ctx.observer.clone(),
         }
@@ -135,6 +147,12 @@ impl Loaded {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
             GuestError::of_trap(guest, &why, Some(refusal), "")
         })?;
+        if code.component.footprint.has_objects {
+            let spare = GuestState::meter(store.data_mut()).spare_memory(self.account().usage().memory);
+            if let Err(why) = heap::enlarge(&mut store, spare) {
+                tracing::debug!(guest = &**guest, "an instance begins with a small heap, so it collects more often: {why:#}");
+            }
+        }
         metrics::count_start(capacity.pooled.is_some());
         Ok(Sandbox { store, outputs, wear: Wear::default(), capacity })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 pub use bellwether_wasi::Host;
 use wasmtime::component::ResourceTable;
-use wasmtime::{AsContext as _, Store};
+use wasmtime::{AsContext as _, Store, StoreContextMut, UpdateDeadline};
 use wasmtime_wasi::sockets::WasiSocketsCtxView;
 use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView, WasiView as _};
 
@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::guest::observer::{ObservedCode, Observers};
 use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits, Directory};
 use crate::runtime::Tenant;
+use crate::runtime::call::scheduler::HOLDS_LOCKS;
 use crate::runtime::error::{GuestError, MemoryRefusal};
 use crate::runtime::load::code::GuestCode;
 use crate::runtime::policy::GuestPolicy;
@@ -85,6 +86,7 @@ impl GuestState {
         let mut store =
             Store::new(code.component.engine(), bellwether_wasi::new_host(table, wasi, has_descriptors, Box::new(state)));
         GuestMeter::attach(&mut store, Self::meter);
+        store.epoch_deadline_callback(|store| Ok(end_epoch(store)));
         if let Some(observers) = tenant.runtime.observers.get() {
             observe(&mut store, Arc::clone(observers), code);
         }
@@ -206,11 +208,15 @@ impl BellwetherView for Host {
 fn observe(store: &mut Store<Host>, observers: Arc<dyn Observers>, code: &GuestCode) {
     let (component, is_interpreted) = (&code.component, code.is_interpreted);
     let observer = observers.attach(store, &ObservedCode { component, shared_modules: &|| component.modules(), is_interpreted });
-    store.data_mut().bellwether().ctx.observer = Some(Arc::clone(&observer));
-    store.epoch_deadline_callback(move |store| {
+    store.data_mut().bellwether().ctx.observer = Some(observer);
+}
+
+fn end_epoch(mut store: StoreContextMut<'_, Host>) -> UpdateDeadline {
+    if let Some(observer) = &GuestState::of(store.data()).bellwether.observer {
         observer.epoch(store.as_context());
-        Ok(next_epoch())
-    });
+    }
+    HOLDS_LOCKS.set(Some(store.data_mut().bellwether().holds_locks()));
+    next_epoch()
 }
 
 /// The most WASI resources of a guest: open files, sockets, streams and so on.

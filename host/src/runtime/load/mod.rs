@@ -7,7 +7,7 @@ use std::time::Duration;
 use tracing::Span;
 
 use self::code::Code;
-use super::call::compute_threads::RecentMoves;
+use super::call::compute_threads::Placement;
 use super::{GuestError, GuestRun, Tenant};
 use crate::account::Account;
 use crate::error::TenantClosed;
@@ -32,18 +32,21 @@ pub(crate) struct Loaded {
     pub(super) name: Arc<str>,
     /// `program`, `plugin` or `http`, for spans.
     kind: &'static str,
-    pub(super) moves: Arc<RecentMoves>,
+    pub(super) placement: Arc<Placement>,
 }
 
 impl Loaded {
     pub(super) fn new(tenant: Tenant, kind: &'static str, name: &str) -> Self {
-        Self { name: name.into(), kind, moves: Arc::default(), tenant }
+        Self { name: name.into(), kind, placement: Placement::of(&tenant.state.account, name), tenant }
     }
 
     /// The same component in another tenant, or under another policy of the same one.
     pub(super) fn in_tenant(&self, tenant: Tenant) -> Self {
-        let moves = if Arc::ptr_eq(&tenant.state, &self.tenant.state) { Arc::clone(&self.moves) } else { Arc::default() };
-        Self { moves, ..Self::new(tenant, self.kind, &self.name) }
+        if Arc::ptr_eq(&tenant.state, &self.tenant.state) {
+            Self { tenant, ..self.clone() }
+        } else {
+            Self::new(tenant, self.kind, &self.name)
+        }
     }
 
     pub(super) fn account(&self) -> &Arc<Account> {

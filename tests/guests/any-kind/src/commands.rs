@@ -100,6 +100,7 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
                 forget(Fields::from_list(&field)?);
             }
         }
+        ["compute", steps] => (0..steps.parse::<u64>()?).for_each(|step| _ = black_box(step)),
         ["print"] => println!("{}", "x".repeat(1_000)),
         ["sleep"] => std::thread::sleep(Duration::from_hours(1)),
         ["repeat", ref words @ ..] => loop {

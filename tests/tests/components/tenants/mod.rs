@@ -10,6 +10,7 @@ mod life_cycle;
 mod lock_classes;
 mod native;
 mod output;
+mod overload;
 mod payers;
 pub(crate) mod platform;
 mod policies;

@@ -1,0 +1,221 @@
+//! Gives the calls on the [threads for guests](super::compute_threads) their turns, as the [`rules`] decide.
+//!
+//! A guest wakes the scheduler, and the scheduler wakes the guest's task when its turn has come. So calls wait here, and not in tokio's
+//! queues. Each call has its own task, so no turn depends on a caller.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, OnceLock, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+
+use self::rules::{Answer, CallId, GuestId, Rules, Terms, Time, Turn};
+use super::compute_threads::{Clock, note_resumed};
+use crate::account::Account;
+use crate::runtime::GuestError;
+use crate::util::lock;
+
+mod rules;
+
+/// How often the rules learn the time while calls wait.
+const TICK: Duration = Duration::from_millis(10);
+
+/// A later deadline is as good as none, and could overflow the rules' sums.
+const DISTANT: Duration = Duration::from_hours(24 * 365);
+
+static SCHEDULER: LazyLock<Mutex<Scheduler>> =
+    LazyLock::new(|| Mutex::new(Scheduler { rules: Rules::default(), tasks: BTreeMap::new(), began: Instant::now() }));
+static NEEDS_TICKS: Condvar = Condvar::new();
+
+struct Scheduler {
+    rules: Rules,
+    /// A task that is missing has not been polled yet, and needs no wake-up.
+    tasks: BTreeMap<CallId, Waker>,
+    began: Instant,
+}
+
+/// Applies an event, and wakes the calls that get a turn then.
+fn update<T>(event: impl FnOnce(&mut Scheduler, Time) -> T) -> T {
+    let mut scheduler = lock(&SCHEDULER);
+    let (now, was_ticking) = (scheduler.began.elapsed(), scheduler.rules.needs_ticks());
+    let result = event(&mut scheduler, now);
+    let Scheduler { rules, tasks, .. } = &mut *scheduler;
+    let granted: Vec<_> = std::iter::from_fn(|| rules.grant(now)).filter_map(|id| tasks.get(&id).cloned()).collect();
+    let begins_ticking = !was_ticking && rules.needs_ticks();
+    drop(scheduler);
+    if begins_ticking {
+        NEEDS_TICKS.notify_one();
+    }
+    granted.into_iter().for_each(Waker::wake);
+    result
+}
+
+/// Call it once, before the first call. The ticks have their own thread, because guests can block all of theirs.
+pub(super) fn start(threads: usize) -> std::io::Result<()> {
+    lock(&SCHEDULER).rules = Rules::new(threads);
+    let tick = || loop {
+        drop(NEEDS_TICKS.wait_while(lock(&SCHEDULER), |it| !it.rules.needs_ticks()).unwrap_or_else(PoisonError::into_inner));
+        std::thread::sleep(TICK);
+        let refused: Vec<_> = update(|it, now| it.rules.tick(now).iter().filter_map(|id| it.tasks.remove(id)).collect());
+        refused.into_iter().for_each(Waker::wake);
+    };
+    std::thread::Builder::new().name("bellwether-scheduler".to_owned()).spawn(tick).map(drop)
+}
+
+thread_local! {
+    /// Whether the guest on this thread had a lock or a claim when its epoch ended. `None` if no epoch has ended in this poll.
+    pub(crate) static HOLDS_LOCKS: Cell<Option<bool>> = const { Cell::new(None) };
+}
+
+/// The place of one guest in the scheduler. A guest that never computes is unknown there.
+#[derive(Debug, Default)]
+pub(crate) struct GuestQueue {
+    account: Option<Arc<Account>>,
+    name: Arc<str>,
+    id: OnceLock<GuestId>,
+}
+
+/// How the scheduler treats a call.
+pub(crate) struct Treatment<T> {
+    pub(crate) deadline: Option<tokio::time::Instant>,
+    /// Another call or a load waits for it.
+    pub(crate) is_awaited: bool,
+    /// Its first turn shows whether it does.
+    pub(crate) may_hold_locks: bool,
+    /// Makes its result if it is refused. Without this, it never is.
+    pub(crate) refusal: Option<fn(GuestError) -> T>,
+}
+
+impl<T> Default for Treatment<T> {
+    fn default() -> Self {
+        Self { deadline: None, is_awaited: false, may_hold_locks: false, refusal: None }
+    }
+}
+
+impl GuestQueue {
+    pub(super) fn of(account: &Arc<Account>, name: &str) -> Self {
+        Self { account: Some(Arc::clone(account)), name: name.into(), id: OnceLock::new() }
+    }
+
+    pub(super) fn was_used(&self) -> bool {
+        self.id.get().is_some()
+    }
+
+    /// Whether a new call with this time limit would start too late.
+    pub(super) fn refuses(&self, limit: Duration) -> bool {
+        self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, now)))
+    }
+
+    /// Counts a refusal for its tenant, and returns the error.
+    pub(super) fn refusal(&self) -> GuestError {
+        self.account.iter().for_each(|account| account.count_refusal("overload"));
+        GuestError::Overloaded { guest: self.name.to_string() }
+    }
+
+    /// Its tenant, if that has used more than its cores.
+    pub(super) fn owes_pause(&self) -> Option<&Arc<Account>> {
+        self.account.as_ref().filter(|account| account.must_pause())
+    }
+
+    /// Polls `work` in its turns.
+    pub(super) async fn run<T>(&self, mut work: BoxFuture<'static, T>, treatment: Treatment<T>) -> T {
+        let Treatment { deadline, is_awaited, may_hold_locks, refusal } = treatment;
+        let limit = deadline.map(|at| at.duration_since(tokio::time::Instant::now())).filter(|limit| *limit < DISTANT);
+        let terms = Terms { limit, is_refusable: refusal.is_some(), is_urgent: is_awaited || may_hold_locks };
+        let (guest, cores) = (self.id(), self.cores());
+        let mut place = Place { id: update(|it, now| it.rules.arrive(guest, terms, cores, now)), has_finished: false };
+        let waker = Waker::from(Arc::new(CallWaker(place.id)));
+        let mut holds_locks = false;
+        loop {
+            if let (Answer::Refused, Some(refusal)) = (place.turn(self).await, refusal) {
+                return refusal(self.refusal());
+            }
+            note_resumed(Some(Instant::now()));
+            let clock = Clock::of_thread();
+            let polled = work.as_mut().poll(&mut Context::from_waker(&waker));
+            holds_locks = HOLDS_LOCKS.get().unwrap_or(holds_locks);
+            let turn = Turn { used: clock.elapsed(), is_urgent: is_awaited || holds_locks, cores: self.cores() };
+            update(|it, now| it.rules.end_turn(place.id, turn, now));
+            if let Poll::Ready(end) = polled {
+                place.finish();
+                return end;
+            }
+            // Also if the next turn is its own: tokio has to see timers, new tasks and an abort. Any turn wakes the task.
+            let mut has_yielded = false;
+            poll_fn(|_| if std::mem::replace(&mut has_yielded, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        }
+    }
+
+    fn id(&self) -> GuestId {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        *self.id.get_or_init(|| {
+            let number = NEXT.fetch_add(1, Relaxed);
+            // Accounts count upwards, so a guest without one is a tenant of its own.
+            GuestId { tenant: self.account.as_ref().map_or(u64::MAX - number, |account| account.number), number }
+        })
+    }
+
+    fn cores(&self) -> Option<f64> {
+        self.account.as_ref()?.quotas().cores
+    }
+}
+
+impl Drop for GuestQueue {
+    fn drop(&mut self) {
+        if let Some(id) = self.id.get() {
+            update(|it, _| it.rules.forget(*id));
+        }
+    }
+}
+
+/// A call that the rules know, until this is dropped.
+struct Place {
+    id: CallId,
+    has_finished: bool,
+}
+
+impl Place {
+    /// Waits for a turn within the tenant's cores, or for the refusal.
+    async fn turn(&self, guest: &GuestQueue) -> Answer {
+        let answer = self.claim().await;
+        let Some(account) = guest.owes_pause().filter(|_| answer == Answer::Compute) else { return answer };
+        update(|it, _| it.rules.pause(self.id));
+        account.pause().await;
+        self.claim().await
+    }
+
+    fn claim(&self) -> impl Future<Output = Answer> {
+        poll_fn(|cx| {
+            let answer = update(|it, now| {
+                it.tasks.entry(self.id).or_insert_with(|| cx.waker().clone());
+                it.rules.claim(self.id, now)
+            });
+            if answer == Answer::Wait { Poll::Pending } else { Poll::Ready(answer) }
+        })
+    }
+
+    fn finish(&mut self) {
+        self.has_finished = true;
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        update(|it, now| {
+            it.rules.leave(self.id, self.has_finished, now);
+            it.tasks.remove(&self.id)
+        });
+    }
+}
+
+struct CallWaker(CallId);
+
+impl Wake for CallWaker {
+    fn wake(self: Arc<Self>) {
+        update(|it, now| it.rules.wake(self.0, now));
+    }
+}

@@ -1,0 +1,86 @@
+//! More calls than a tenant's cores can serve. The scheduler's simulation has the loads, and the bench has the rates.
+
+use std::time::Duration;
+
+use bellwether::runtime::CallMeter;
+use bellwether::{CallLimits, GuestError};
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+
+use super::harness::{AnyGuest, KINDS, Kind, call_instance, request, runtime, until, until_held, wasm, with_quotas};
+use crate::fixtures::granted;
+
+/// The command that computes for about this long.
+async fn computing(time: Duration) -> String {
+    const STEPS: u128 = 1_000_000;
+    let (_tenant, guest) = Kind::Plugin.add(&runtime().await, "sample", granted()).await;
+    let (end, usage) = CallMeter::default().measure(guest.call(&format!("compute {STEPS}"))).await;
+    end.unwrap();
+    format!("compute {}", STEPS * time.as_nanos() / usage.processor_time.as_nanos())
+}
+
+#[tokio::test]
+async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
+    let (runtime, work) = (runtime().await, computing(Duration::from_millis(20)).await);
+    // The calls need five times what the quota has until their deadline.
+    let policy = with_quotas(|quotas| quotas.cores(0.02)).call_limits(CallLimits::default().deadline(Duration::from_secs(20)));
+    let kinds = [Kind::Program, Kind::Plugin, Kind::InlineHttp].map(async |kind| {
+        let (_tenant, guest) = kind.add(&runtime, "shop", policy.clone()).await;
+        let call = async || {
+            let AnyGuest::Http(handler) = &guest else { return guest.call(&work).await.err() };
+            let mut response = request(handler, &work).await;
+            let why = response.extensions_mut().remove::<GuestError>();
+            let invites_retry = response.status() == 503 && response.headers().contains_key("retry-after");
+            assert_eq!(invites_retry, matches!(why, Some(GuestError::Overloaded { .. })), "{response:?}");
+            why
+        };
+        let errors = join_all((0..100).map(|_| call())).await;
+        let served = errors.iter().filter(|why| why.is_none()).count();
+        let refused = errors.iter().filter(|why| matches!(why, Some(GuestError::Overloaded { .. }))).count();
+        assert!(served > 0 && refused > 0, "{kind:?}: {served} served, {refused} refused");
+        guest.answers("nothing", "ok").await;
+    });
+    join_all(kinds).await;
+}
+
+#[tokio::test]
+async fn batch_without_deadlines_completes_and_its_first_call_ends_early() {
+    let (runtime, work) = (runtime().await, computing(Duration::from_millis(30)).await);
+    let (tenant, guest) = Kind::Plugin.add(&runtime, "shop", with_quotas(|quotas| quotas.cores(0.1))).await;
+    let calls: FuturesUnordered<_> = (0..12).map(|_| guest.answers(&work, "ok")).collect();
+    let used: Vec<_> = calls.map(|()| tenant.usage().processor_time).collect().await;
+    assert!(used[0] < used[11] / 2, "{used:?}");
+}
+
+#[tokio::test]
+async fn endless_loops_and_unpolled_callers_hold_up_no_call_of_their_tenant() {
+    let (runtime, work) = (runtime().await, computing(Duration::from_millis(15)).await);
+    for kind in KINDS {
+        let (tenant, guest) = kind.add(&runtime, "shop", with_quotas(|quotas| quotas.cores(0.3))).await;
+        let mut loops = Box::pin(join_all([(); 3].map(|()| guest.call("repeat nothing"))));
+        tokio::select! {
+            ends = &mut loops => panic!("{kind:?}: {ends:?}"),
+            () = until("the computing", async || tenant.usage().processor_time > Duration::from_millis(100)) => {}
+        }
+        guest.answers(&work, "ok").await;
+    }
+}
+
+#[tokio::test]
+async fn holder_of_a_lock_passes_its_tenants_other_calls() {
+    let (runtime, work) = (runtime().await, computing(Duration::from_millis(60)).await);
+    let tenant = runtime.tenant("shop", with_quotas(|quotas| quotas.cores(0.1))).unwrap();
+    let plugin = tenant.load_plugin(wasm()).await.unwrap();
+    let mut holder = plugin.start().await.unwrap();
+    call_instance(&mut holder, "hold job").await.unwrap();
+    until_held(&runtime, &tenant, "job").await;
+    let guest = AnyGuest::Plugin(Box::new(plugin));
+    let others = [(); 30].map(|()| guest.spawn(&work));
+    until("the other calls", async || tenant.usage().calls == 32).await;
+    let before = tenant.usage().processor_time;
+    let (end, own) = CallMeter::default().measure(call_instance(&mut holder, &work)).await;
+    let all = tenant.usage().processor_time.saturating_sub(before);
+    assert!(end.is_ok() && all < 10 * own.processor_time, "{end:?}: {own:?} of {all:?}");
+    tenant.remove().await;
+    join_all(others).await;
+}
