@@ -13,7 +13,8 @@ pub(super) struct Costs {
     pub(super) low: Duration,
     pub(super) mean: Duration,
     pub(super) max: Duration,
-    /// Three quarters of them wait for the host for at least this time.
+    pub(super) last: Duration,
+    /// The last call and three quarters of all wait for the host for at least this time.
     pub(super) idle: Duration,
 }
 
@@ -35,7 +36,7 @@ impl History {
         let column = |at: usize| self.0.iter().map(move |call| call[at]);
         let quartile = |at| *column(at).collect::<Vec<_>>().select_nth_unstable(self.0.len() / 4).1;
         let mean = column(0).sum::<Duration>() / count(self.0.len());
-        Costs { low: quartile(0), mean, max: column(0).fold(used, Duration::max), idle: quartile(1) }
+        Costs { low: quartile(0), mean, max: column(0).fold(used, Duration::max), last: used, idle: quartile(1).min(idle) }
     }
 }
 

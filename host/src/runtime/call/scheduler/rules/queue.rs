@@ -69,6 +69,8 @@ impl Queue {
     pub(super) fn advance(&mut self, now: Time) {
         if !self.is_empty() {
             self.rate.add(now.saturating_sub(self.now), Duration::ZERO);
+        } else if now > self.now + SECOND {
+            self.rate = Rate::default();
         }
         if now > self.costs_until && self.costs.take().is_some() {
             self.history = History::default();
@@ -166,9 +168,10 @@ impl Queue {
     /// Whether a new call with this time limit is refused.
     pub(super) fn refuses(&mut self, limit: Duration, share: Share) -> bool {
         let Some(costs) = self.costs.filter(|costs| !costs.are_mixed() && !self.suspects_loops) else { return false };
-        let (left, backlog) = (limit.saturating_sub(costs.idle).max(limit / 4), self.backlog(share));
+        let (left, backlog) = (limit.saturating_sub(costs.idle).max(limit / 4), self.backlog(costs.mean, share));
         let has_stood = self.oldest().is_some_and(|call| call.queued + self.now.saturating_sub(call.since) > left / 4);
-        self.is_shedding |= has_stood && backlog > left;
+        // The mean may be that of other calls than those in line.
+        self.is_shedding |= has_stood && backlog.min(self.backlog(costs.last, share)) > left;
         // A line that just fits would leave no room for errors of the estimate.
         self.is_shedding && backlog > left / 2 && self.line.len() > share.threads
     }
@@ -224,7 +227,7 @@ impl Queue {
             Some(_) if self.is_shedding => 0,
             _ if self.now < self.losing_until => 1,
             _ if self.now < self.looping_until && self.calls.len() <= 4 * share.threads => 128,
-            _ if self.backlog(share) > relaxed => 1,
+            Some(costs) if self.backlog(costs.mean, share) > relaxed => 1,
             _ => 16,
         }
     }
@@ -245,8 +248,8 @@ impl Queue {
     }
 
     /// How long the calls in line will take.
-    fn backlog(&self, share: Share) -> Duration {
-        let work = self.costs.map_or(Duration::ZERO, |costs| costs.mean * count(self.line.len()));
+    fn backlog(&self, each: Duration, share: Share) -> Duration {
+        let work = each * count(self.line.len());
         work.saturating_sub(self.used_in_line).div_f64(self.rate.cores(share.cores))
     }
 

@@ -64,6 +64,7 @@ struct Running {
     job: Job,
     used: u32,
     has_paused: bool,
+    is_dropped: bool,
 }
 
 #[derive(Default)]
@@ -117,6 +118,10 @@ impl World {
             Event::EndTurn(id, used) => self.end_turn(id, used),
             Event::Wake(id) => self.rules.wake(id, ms(self.now)),
             Event::Resume(id) => assert_eq!(self.rules.claim(id, ms(self.now)), Answer::Wait),
+            // A guest that computes ends with its turn.
+            Event::Drop(id) if self.rules.turns.contains_key(&id) => {
+                self.running.entry(id).and_modify(|running| running.is_dropped = true);
+            }
             Event::Drop(id) => self.leave(id, End::Lost),
         }
     }
@@ -127,7 +132,7 @@ impl World {
             return self.end(job, End::RefusedAtOnce);
         }
         let id = self.rules.arrive(guest, Terms { limit, is_refusable: true, is_urgent: false }, self.cores(job), ms(self.now));
-        self.running.insert(id, Running { job, used: 0, has_paused: false });
+        self.running.insert(id, Running { job, used: 0, has_paused: false, is_dropped: false });
         if let Some(time) = job.patience.or(job.deadline) {
             self.after(time, Event::Drop(id));
         }
@@ -136,7 +141,7 @@ impl World {
     fn grant(&mut self) {
         while let Some(id) = self.rules.grant(ms(self.now)) {
             assert_eq!(self.rules.claim(id, ms(self.now)), Answer::Compute);
-            let Some(Running { job, used, has_paused }) = self.running.get_mut(&id) else { continue };
+            let Some(Running { job, used, has_paused, .. }) = self.running.get_mut(&id) else { continue };
             let pause = self.paid_at.saturating_sub(self.now + 100);
             *has_paused = job.tenant == 0 && pause > 0 && !*has_paused;
             if *has_paused {
@@ -153,7 +158,7 @@ impl World {
     fn end_turn(&mut self, id: CallId, time: u32) {
         let Some(running) = self.running.get_mut(&id) else { return };
         running.used += time;
-        let Running { job, used, .. } = *running;
+        let Running { job, used, is_dropped, .. } = *running;
         if let Some(percent) = self.quota.filter(|_| job.tenant == 0) {
             self.paid_at = self.paid_at.max(self.now) + time * 100 / percent;
         }
@@ -162,7 +167,9 @@ impl World {
             _ => self.rules.wake(id, ms(self.now)),
         }
         self.rules.end_turn(id, Turn { used: ms(time), is_urgent: job.holds_lock, cores: self.cores(job) }, ms(self.now));
-        if used == job.cost {
+        if is_dropped {
+            self.leave(id, End::Lost);
+        } else if used == job.cost {
             self.leave(id, End::Served);
         }
     }

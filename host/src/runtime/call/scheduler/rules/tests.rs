@@ -135,6 +135,12 @@ fn burst_that_fits_is_served_whatever_came_before() {
 }
 
 #[test]
+fn costs_of_earlier_calls_refuse_no_cheaper_ones() {
+    let earlier = Job { cost: 300, ..usual() }.load(ALL / 2, 0..LONG);
+    assert_served(None, earlier.chain(usual().load(2 * ALL, LONG..LONG + 2_000)), |_| true);
+}
+
+#[test]
 fn uneven_load_below_the_capacity_is_served() {
     for (quota, capacity) in QUOTAS {
         let jobs =
