@@ -11,12 +11,13 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tracing::{Instrument as _, Span};
 
-use self::compute_threads::Run;
+use self::compute_threads::{Run, at_home};
 use self::context::CallContext;
 use self::meter::Meters;
 use self::permits::Permits;
@@ -42,6 +43,10 @@ pub(super) mod supervisor;
 
 /// The most calls around a call. It ends a recursion also in a tenant without quotas.
 const MAX_DEPTH: usize = 64;
+
+/// How long a refusal for overload takes. Callers that try again without a pause would otherwise keep the threads that serve everybody
+/// busy, and these come before all guests that compute.
+const REFUSING: Duration = Duration::from_millis(100);
 
 /// The right of guest code to run, and the parts of the policy that were read when it got that right.
 pub(crate) struct Call {
@@ -84,8 +89,12 @@ impl Loaded {
         let running = || if outer.is_some() { Ok(()) } else { self.tenant.runtime.tenants.check_running(account.id()) };
         account.check_open().and_then(|()| running()).map_err(|why| self.closed(why))?;
         account.check_processor_time().map_err(|quota| GuestError::quota(&self.name, quota))?;
-        if outer.is_none() && self.is_overloaded(run) && !is_holder() {
-            return Err(self.placement.queue.refusal()).inspect_err(metrics::count_refused);
+        if outer.is_none()
+            && let Some(limit) = self.hopeless_deadline(run)
+            && !is_holder()
+        {
+            drop(permits);
+            return Err(Box::pin(self.refuse(limit)).await);
         }
         account.count_call();
         let call = self.begin(run, outer, permits, Meters::current());
@@ -93,8 +102,16 @@ impl Loaded {
         Ok(call)
     }
 
-    fn is_overloaded(&self, run: &GuestRun) -> bool {
-        self.placement.would_queue() && self.deadline(run).is_some_and(|limit| self.placement.queue.refuses(limit))
+    /// The time limit of a new call, if that call would start too late.
+    fn hopeless_deadline(&self, run: &GuestRun) -> Option<Duration> {
+        self.placement.would_queue().then(|| self.deadline(run))?.filter(|limit| self.placement.queue.refuses(*limit))
+    }
+
+    async fn refuse(&self, limit: Duration) -> GuestError {
+        let why = self.placement.queue.refusal();
+        metrics::count_refused(&why);
+        at_home(|| tokio::time::sleep(REFUSING.min(limit / 10))).await;
+        why
     }
 
     /// Admits a trial start or a start in advance, which needs no turn. `meter` is a further limit.

@@ -6,6 +6,7 @@ use bellwether::runtime::CallMeter;
 use bellwether::{CallLimits, GuestError};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use metrics_exporter_prometheus::PrometheusBuilder;
 
 use super::harness::{AnyGuest, KINDS, Kind, call_instance, request, runtime, until, until_held, wasm, with_quotas};
 use crate::fixtures::granted;
@@ -22,6 +23,8 @@ async fn computing(time: Duration) -> String {
 #[tokio::test]
 async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
     let (runtime, work) = (runtime().await, computing(Duration::from_millis(20)).await);
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
     // The calls need five times what the quota has until their deadline.
     let policy = with_quotas(|quotas| quotas.cores(0.02)).call_limits(CallLimits::default().deadline(Duration::from_secs(20)));
     let kinds = [Kind::Program, Kind::Plugin, Kind::InlineHttp].map(async |kind| {
@@ -39,8 +42,11 @@ async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
         let refused = errors.iter().filter(|why| matches!(why, Some(GuestError::Overloaded { .. }))).count();
         assert!(served > 0 && refused > 0, "{kind:?}: {served} served, {refused} refused");
         guest.answers("nothing", "ok").await;
+        refused
     });
-    join_all(kinds).await;
+    let refused: usize = join_all(kinds).await.into_iter().sum();
+    let text = recorder.handle().render();
+    assert!(text.contains(&format!("bellwether_guest_runs_total{{end=\"overloaded\"}} {refused}\n")), "{refused}: {text}");
 }
 
 #[tokio::test]

@@ -52,6 +52,7 @@ pub(super) struct Outcome {
     pub(super) at: u32,
 }
 
+#[derive(Clone, Copy)]
 enum Event {
     Arrive(Job),
     EndTurn(CallId, u32),
