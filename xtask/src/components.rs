@@ -13,13 +13,14 @@ pub(crate) const EXAMPLES: [&str; 6] =
     ["example-crowd", "example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
 
 /// The packages under `tests/bench/components`, and those that the bench shares with tests, examples and users.
-pub(crate) const BENCH: [&str; 13] = [
+pub(crate) const BENCH: [&str; 14] = [
     "bench-stage",
     "bench-guest",
     "bench-blocking",
     "bench-plugin",
     "bench-http",
     "bench-http-0-3",
+    "test-any-kind",
     "test-hostile",
     "test-http",
     "example-loyalty",

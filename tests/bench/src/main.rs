@@ -17,6 +17,8 @@ mod http;
 mod interpreters;
 mod lock;
 mod measure;
+#[cfg(feature = "components")]
+mod overload;
 mod pinned;
 #[cfg(feature = "components")]
 mod plugins;
@@ -138,6 +140,9 @@ enum What {
     /// What tenants cost the host, and each other.
     #[cfg(feature = "components")]
     Tenants,
+    /// What a tenant gets done with more calls than it can serve.
+    #[cfg(feature = "components")]
+    Overload,
     /// The cost of HTTP handlers that are guests.
     #[cfg(feature = "components")]
     Http,
@@ -226,6 +231,10 @@ async fn measure(args: Args) -> anyhow::Result<()> {
             serializer: guest.with_file_name("example_msgpack.wasm"),
         };
         tenants::run(&server.url(), &components, rounds, &mut report).await?;
+    }
+    #[cfg(feature = "components")]
+    if wanted(What::Overload) {
+        overload::run(&component(args.guest.as_deref())?.with_file_name("test_any_kind.wasm"), &mut report).await?;
     }
     #[cfg(feature = "components")]
     if wanted(What::Http) {

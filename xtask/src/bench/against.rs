@@ -17,6 +17,10 @@ pub(super) fn run(steps: &Steps, options: &Options, commit: &str) -> Result<()> 
         steps.skip("the group load", "components in Python and TypeScript are not built for other commits");
         groups.retain(|what| *what != What::Load);
     }
+    if groups.contains(&What::Overload) {
+        steps.skip("the group overload", "its goals judge it, and five turns would take half an hour");
+        groups.retain(|what| *what != What::Overload);
+    }
     let (mut before, mut now) = (Vec::new(), Vec::new());
     for what in by_build(groups) {
         let bench = |commit| anyhow::Ok(build::bench(steps, options, &what, commit)?.arg("--json").ignore_status());

@@ -61,6 +61,8 @@ enum What {
     Guest,
     /// What tenants cost the host, and each other.
     Tenants,
+    /// What a tenant gets done with more calls than it can serve, and how soon it recovers.
+    Overload,
     /// What it costs that a guest answers HTTP requests. The first time this installs `wasmtime`, for comparison, and builds
     /// handlers in Python and TypeScript.
     Http,

@@ -111,7 +111,9 @@ mod tests {
     fn default_selection_needs_one_build_and_names_the_rest() -> Result<()> {
         let default = options("--json --rounds 1")?;
         assert!(by_build(default.groups()?).eq([[What::Cache, What::Guest, What::Lock]]));
-        assert!(default.left_out()?.contains("stage, herd, tenants, http, load, and the other cases of cache, guest, lock"));
+        assert!(
+            default.left_out()?.contains("stage, herd, tenants, overload, http, load, and the other cases of cache, guest, lock")
+        );
         assert!(readme::cases().eq(default.expected()?.1) && !default.wants("cache-hit"));
         assert!(bounds::everyday().map(|bound| bound.case).eq(bounded("")?));
         assert!(readme::cases().eq(options("--against main")?.selected_cases()));
