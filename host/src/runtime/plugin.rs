@@ -407,7 +407,7 @@ impl<W: PluginWorld> PluginInstance<W> {
                 return Err(why);
             }
         };
-        call.keeps_instance = true;
+        (call.keeps_instance, call.holds_locks) = (true, self.loaded.placement.has_moved() && is_holder());
         let held = self.live.take().ok_or_else(|| {
             GuestError::start(&self.loaded.name, "this instance has ended in an earlier call: start another one")
         })?;

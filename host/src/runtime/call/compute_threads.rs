@@ -154,10 +154,19 @@ impl Placement {
         Arc::new(Self { period: Mutex::default(), about_to_move: AtomicUsize::new(0), queue: GuestQueue::of(account, guest) })
     }
 
+    /// Whether any run has been on the threads.
+    pub(crate) fn has_moved(&self) -> bool {
+        self.queue.was_used()
+    }
+
+    fn is_in_burst(&self) -> bool {
+        self.about_to_move.load(Relaxed) >= MOVES_AT_ONCE * machine_cores()
+    }
+
     /// Whether the next run would have to wait with those on the threads.
     pub(super) fn would_queue(&self) -> bool {
         let has_many_moves = || lock(&self.period).as_ref().is_some_and(|period| !period.has_few_moves(Instant::now()));
-        self.queue.was_used() && (self.queue.owes_pause().is_some() || has_many_moves())
+        self.has_moved() && (self.is_in_burst() || self.queue.owes_pause().is_some() || has_many_moves())
     }
 
     /// Counts a run on its caller's task, unless it had better begin on the threads.
@@ -168,7 +177,7 @@ impl Placement {
             Some(period) if now - period.began < PERIOD => period,
             ended => ended.insert(Period { began: now, runs: 0, moves: 0 }),
         };
-        let begins_here = period.has_few_moves(now) && self.about_to_move.load(Relaxed) < MOVES_AT_ONCE * machine_cores();
+        let begins_here = period.has_few_moves(now) && !self.is_in_burst();
         period.runs = period.runs.saturating_add(u32::from(begins_here));
         begins_here
     }

@@ -56,6 +56,8 @@ pub(crate) struct Call {
     pub(super) fits_pool: bool,
     /// Whether its instance has to outlive a refusal. Overload can then refuse it only in its admission.
     pub(super) keeps_instance: bool,
+    /// Whether that instance has a lock or a claim from an earlier call.
+    pub(super) holds_locks: bool,
     /// Each takes a descriptor in each instance.
     directories: u64,
     permits: Permits,
@@ -138,6 +140,7 @@ impl Loaded {
             reuse: policy.reuse,
             fits_pool: MemoryPool::allows(limits.memory, limits.table),
             keeps_instance: false,
+            holds_locks: false,
             directories: policy.grant.directories.len() as u64,
             permits,
         }
@@ -211,7 +214,7 @@ impl Loaded {
         let treatment = Treatment {
             deadline: deadline.map(|deadline| deadline.at),
             is_awaited,
-            may_hold_locks: call.keeps_instance,
+            may_hold_locks: call.holds_locks,
             refusal: if is_awaited || call.keeps_instance { None } else { Some(Err) },
         };
         let running = RunningCall { work, call, account: Arc::clone(self.account()) }.instrument(span);

@@ -19,7 +19,7 @@ use crate::runtime::call::relay::Relay;
 /// The size of a heap after its first object.
 const PAGE: u32 = 64 << 10;
 
-/// The sizes with which a heap can begin. Doubling would reach them too, so the largest heap within a limit stays the same.
+/// The sizes with which a heap can begin. A heap of small objects reaches them by doubling too, so its largest size stays the same.
 const SIZES: [u32; 3] = [1 << 20, 512 << 10, 256 << 10];
 
 /// Gives a new store a heap of up to `max` bytes. Wasmtime grows a heap only for live objects, and would collect after every 32 KiB.

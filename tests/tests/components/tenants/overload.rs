@@ -28,7 +28,7 @@ async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
     // The calls need five times what the quota has until their deadline.
     let policy = with_quotas(|quotas| quotas.cores(0.02)).call_limits(CallLimits::default().deadline(Duration::from_secs(20)));
     let kinds = [Kind::Program, Kind::Plugin, Kind::InlineHttp].map(async |kind| {
-        let (_tenant, guest) = kind.add(&runtime, "shop", policy.clone()).await;
+        let (tenant, guest) = kind.add(&runtime, "shop", policy.clone()).await;
         let call = async || {
             let AnyGuest::Http(handler) = &guest else { return guest.call(&work).await.err() };
             let mut response = request(handler, &work).await;
@@ -37,7 +37,14 @@ async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
             assert_eq!(invites_retry, matches!(why, Some(GuestError::Overloaded { .. })), "{response:?}");
             why
         };
-        let errors = join_all((0..100).map(|_| call())).await;
+        let latecomer = async {
+            tokio::time::sleep(Duration::from_secs(12)).await;
+            let (before, why) = (tenant.usage().calls, call().await);
+            assert_eq!(tenant.usage().calls, before, "{kind:?} is refused before its admission: {why:?}");
+            why
+        };
+        let (mut errors, last) = tokio::join!(join_all((0..100).map(|_| call())), latecomer);
+        errors.push(last);
         let served = errors.iter().filter(|why| why.is_none()).count();
         let refused = errors.iter().filter(|why| matches!(why, Some(GuestError::Overloaded { .. }))).count();
         assert!(served > 0 && refused > 0, "{kind:?}: {served} served, {refused} refused");

@@ -12,6 +12,8 @@ pub(super) struct Costs {
     /// A quarter of the calls need at most this processor time.
     pub(super) low: Duration,
     pub(super) mean: Duration,
+    /// The second highest, so that one long call changes nothing.
+    pub(super) high: Duration,
     pub(super) max: Duration,
     pub(super) last: Duration,
     /// The last call and three quarters of all wait for the host for at least this time.
@@ -19,9 +21,14 @@ pub(super) struct Costs {
 }
 
 impl Costs {
+    /// What a call in line needs. Of mixed calls, the cheap ones pass the line.
+    pub(super) fn expected(self) -> Duration {
+        if self.are_mixed() { self.high } else { self.mean }
+    }
+
     /// Whether many calls are so cheap that it pays to try each one.
     pub(super) fn are_mixed(self) -> bool {
-        self.low * 8 < self.mean
+        self.low * 8 < self.high
     }
 }
 
@@ -34,9 +41,17 @@ impl History {
         self.0.truncate(CALLS - 1);
         self.0.push_front([used, idle]);
         let column = |at: usize| self.0.iter().map(move |call| call[at]);
-        let quartile = |at| *column(at).collect::<Vec<_>>().select_nth_unstable(self.0.len() / 4).1;
+        let nth = |at, rank| *column(at).collect::<Vec<_>>().select_nth_unstable(rank).1;
+        let calls = self.0.len();
         let mean = column(0).sum::<Duration>() / count(self.0.len());
-        Costs { low: quartile(0), mean, max: column(0).fold(used, Duration::max), last: used, idle: quartile(1).min(idle) }
+        Costs {
+            low: nth(0, calls / 4),
+            high: nth(0, calls.saturating_sub(2)),
+            mean,
+            max: column(0).fold(used, Duration::max),
+            last: used,
+            idle: nth(1, calls / 4).min(idle),
+        }
     }
 }
 

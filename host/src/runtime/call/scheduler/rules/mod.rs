@@ -85,6 +85,8 @@ struct Call {
     /// Whether it got that turn as the first in line.
     is_first: bool,
     is_begun: bool,
+    /// Its wait for the host has just ended, so it may have got a lock.
+    was_woken: bool,
 }
 
 impl Call {
@@ -122,6 +124,8 @@ impl Share {
 struct Tenant {
     share: Share,
     served: Duration,
+    /// Its last turn hardly used the processor, so it needs more threads than cores.
+    blocks: bool,
     /// The time that each has had, and its calls.
     guests: BTreeMap<GuestId, (Duration, Box<Queue>)>,
     /// The most time that a guest had when it got a turn.
@@ -138,7 +142,7 @@ impl Tenant {
     }
 
     fn wants_thread(&self) -> bool {
-        !self.resumed.is_empty() || (self.active.len() < self.share.threads && self.has_queued())
+        !self.resumed.is_empty() || ((self.blocks || self.active.len() < self.share.threads) && self.has_queued())
     }
 
     fn pop(&mut self, now: Time) -> Option<(CallId, Call)> {
@@ -240,8 +244,7 @@ impl Rules {
                 let Some((_, mut call)) = self.calls.remove(&id) else { return };
                 if !call.used.is_zero() {
                     call.idle += now.saturating_sub(call.since);
-                    // It may just have got a lock.
-                    call.terms.is_urgent = true;
+                    call.was_woken = true;
                 }
                 self.enqueue(id, call, now);
             }
@@ -256,11 +259,14 @@ impl Rules {
         };
         tenant.share = Share::of(turn.cores, self.threads);
         // A function that blocks takes the thread from others too. A long stall is more likely that of the machine.
-        tenant.served += now.saturating_sub(call.since).min(BLOCKED).max(turn.used);
+        let taken = now.saturating_sub(call.since).min(BLOCKED).max(turn.used);
+        tenant.served += taken;
+        tenant.blocks = taken > turn.used * 8;
         if let Some((served, queue)) = tenant.guests.get_mut(&id.guest) {
-            *served += turn.used;
+            *served += taken;
             queue.charge(&mut call, turn.used);
         }
+        call.was_woken = false;
         call.terms = Terms { is_refusable: false, is_urgent: turn.is_urgent, ..call.terms };
         if state == (State::Computing { is_woken: true }) {
             call.is_begun |= call.is_first;

@@ -40,10 +40,13 @@ pub(super) struct Queue {
     /// Its further calls, without those that are late or have used up their allowance.
     line: BTreeSet<u64>,
     used_in_line: Duration,
+    /// The same for calls without a deadline. They can wait, so they cause no refusal.
+    batch: BTreeSet<u64>,
     /// The numbers are inverted, so that the newest of equal calls is first.
     by_use: BTreeSet<(Duration, u64)>,
     rotation: BTreeSet<(Time, u64)>,
     urgent: BTreeSet<(Time, u64)>,
+    woken: BTreeSet<(Time, u64)>,
     /// By their deadlines.
     refusable: BTreeSet<(Time, u64)>,
     /// The time that each order has had, divided by its weight.
@@ -84,6 +87,8 @@ impl Queue {
             self.suspects_loops |= std::mem::take(&mut call.is_begun);
         } else if call.is_begun {
             self.begun.insert(number);
+        } else if call.terms.limit.is_none() {
+            self.batch.insert(number);
         } else {
             self.line.insert(number);
             self.used_in_line += call.used;
@@ -95,6 +100,8 @@ impl Queue {
         };
         if call.terms.is_urgent {
             self.urgent.insert((call.since, number));
+        } else if call.was_woken {
+            self.woken.insert((call.since, number));
         }
         self.calls.insert(number, call);
     }
@@ -102,9 +109,11 @@ impl Queue {
     pub(super) fn remove(&mut self, number: u64) -> Option<Call> {
         self.leave_line(number);
         let mut call = self.calls.remove(&number)?;
+        self.batch.remove(&number);
         self.begun.remove(&number);
         self.by_use.remove(&(call.used, !number));
         self.rotation.remove(&(call.since, number));
+        self.woken.remove(&(call.since, number));
         self.urgent.remove(&(call.since, number));
         self.refusable.remove(&(call.deadline().unwrap_or_default(), number));
         self.is_shedding &= !self.line.is_empty() || !self.refusable.is_empty();
@@ -117,7 +126,8 @@ impl Queue {
         let (least, shortest) = self.by_use.first().map(|(used, number)| (*used, !number))?;
         let rotation = self.rotation.first().map(|(_, number)| *number);
         // If most calls are urgent, none is.
-        let urgent = self.urgent.first().filter(|_| self.urgent.len() <= self.calls.len().div_ceil(2));
+        let are_few = |some: &&BTreeSet<_>| some.len() <= self.calls.len().div_ceil(2);
+        let urgent = [&self.urgent, &self.woken].into_iter().filter(are_few).find_map(BTreeSet::first);
         let choices = [
             (Order::Urgent, 16, urgent.map(|(_, number)| *number)),
             (Order::Shortest, self.weight_of_shortest(least, share), Some(shortest)),
@@ -128,7 +138,7 @@ impl Queue {
         let (order, weight, number) = choices.filter(|choice| choice.1 > 0).min_by_key(|choice| self.spent[choice.0 as usize])?;
         // An order saves nothing up while it has no call.
         self.spent = self.spent.map(|spent| spent.max(self.spent[order as usize]));
-        let is_first = order == Order::Line && self.line.contains(&number);
+        let is_first = order == Order::Line && (self.line.contains(&number) || self.batch.contains(&number));
         Some((number, Call { chosen_by: Some((order, weight)), is_first, ..self.remove(number)? }))
     }
 
@@ -205,7 +215,10 @@ impl Queue {
         {
             self.leave_line(*self.line.first()?);
         }
-        let next = if self.now < self.losing_until || self.suspects_loops { self.line.last() } else { self.line.first() };
+        let can_wait = self.oldest().is_none_or(|call| call.queued + self.now.saturating_sub(call.since) < MOMENT);
+        let is_older = self.batch.first().is_some_and(|batch| self.line.first().is_none_or(|first| batch < first));
+        let line = if can_wait && is_older { &self.batch } else { &self.line };
+        let next = if self.now < self.losing_until || self.suspects_loops { line.last() } else { line.first() };
         self.begun.first().or(next).copied()
     }
 
@@ -223,11 +236,11 @@ impl Queue {
     fn weight_of_shortest(&self, used: Duration, share: Share) -> u32 {
         let relaxed = self.oldest().and_then(|call| call.terms.limit).map_or(SECOND, |limit| SECOND.min(limit / 3));
         match self.costs {
-            Some(costs) if costs.are_mixed() && used <= costs.low * 2 => 16,
+            Some(costs) if costs.are_mixed() && used <= costs.low * 2 => 3,
             Some(_) if self.is_shedding => 0,
             _ if self.now < self.losing_until => 1,
             _ if self.now < self.looping_until && self.calls.len() <= 4 * share.threads => 128,
-            Some(costs) if self.backlog(costs.mean, share) > relaxed => 1,
+            Some(costs) if self.backlog(costs.mean, share) + self.batch_time(costs, share) > relaxed => 1,
             _ => 16,
         }
     }
@@ -235,14 +248,14 @@ impl Queue {
     /// How long a call can compute before it loses its place in line.
     fn allowance(&self, call: &Call, share: Share) -> Duration {
         let Some(costs) = self.costs else { return call.terms.limit.unwrap_or(SECOND) };
-        call.terms.limit.map_or(SECOND, |limit| SECOND.min(limit / 8)).mul_f64(share.cores.min(1.0)).max(costs.max * 2)
+        call.terms.limit.map_or(SECOND, |limit| SECOND.min(limit / 4)).mul_f64(share.cores.min(1.0)).max(costs.high * 2)
     }
 
     /// Whether a usual call would probably miss this one's deadline.
     fn is_late(&self, call: &Call, share: Share) -> bool {
         let Some(limit) = call.terms.limit else { return false };
         let need = self.costs.map_or(limit, |costs| {
-            self.time_for(costs.mean.saturating_sub(call.used) * 3 / 2, share) + costs.idle.saturating_sub(call.idle)
+            self.time_for(costs.expected().saturating_sub(call.used) * 3 / 2, share) + costs.idle.saturating_sub(call.idle)
         });
         self.now + need.min(limit * 3 / 4) > call.arrived + limit
     }
@@ -251,6 +264,10 @@ impl Queue {
     fn backlog(&self, each: Duration, share: Share) -> Duration {
         let work = each * count(self.line.len());
         work.saturating_sub(self.used_in_line).div_f64(self.rate.cores(share.cores))
+    }
+
+    fn batch_time(&self, costs: Costs, share: Share) -> Duration {
+        (costs.mean * count(self.batch.len())).div_f64(self.rate.cores(share.cores))
     }
 
     /// How long one call takes for this work.

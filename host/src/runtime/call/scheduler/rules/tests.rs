@@ -181,3 +181,40 @@ fn turn_that_is_blocked_or_never_claimed_holds_up_no_other() {
     rules.tick(ms(200));
     assert!(rules.tenants.is_empty() && rules.calls.is_empty() && !rules.needs_ticks());
 }
+
+#[test]
+fn overload_of_mixed_calls_keeps_the_goodput() {
+    for (quota, capacity, load) in overloads() {
+        let jobs = usual().load(load, 0..LONG).flat_map(|job| [job, Job { cost: 1, ..job }]);
+        let goodput = goodput(&simulate(quota, jobs), capacity);
+        assert!(goodput >= 80, "mixed, {quota:?}, {load}: {goodput}");
+    }
+}
+
+#[test]
+fn call_with_a_deadline_passes_a_batch_without_one() {
+    for ((quota, capacity), cost) in QUOTAS.into_iter().flat_map(|quota| [(quota, 2), (quota, 50)]) {
+        let batch = Job { deadline: None, ..usual() }.times(capacity as usize * 3);
+        assert_served(quota, batch.chain(Job { cost, ..usual() }.load(capacity / 5, 1_000..9_000)), |_| true);
+    }
+}
+
+#[test]
+fn batch_without_deadlines_goes_on_during_overload() {
+    let batch = Job { deadline: None, patience: Some(LONG), ..usual() };
+    assert_served(None, batch.times(20).chain(usual().load(5 * ALL, 0..LONG)), |job| job.deadline.is_none());
+}
+
+#[test]
+fn endless_loop_after_a_long_call_starves_no_short_ones() {
+    let endless = Job { at: 4_000, cost: ENDLESS, deadline: None, patience: Some(LONG), ..usual() };
+    let jobs = usual().load(70, 3_000..LONG).chain([Job { cost: 2_500, ..usual() }, endless]);
+    assert_served(Some(100), jobs, |job| job.cost != ENDLESS);
+}
+
+#[test]
+fn holder_of_a_lock_passes_waiters_that_keep_waking() {
+    let waiter = Job { cost: 10, wait: Some((1, 1_000)), deadline: None, ..usual() };
+    let holder = Job { at: 1_500, cost: 200, holds_lock: true, wait: None, patience: Some(600), ..waiter };
+    assert_served(None, waiter.times(800).chain([holder]), |_| true);
+}
