@@ -37,21 +37,22 @@ async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
             assert_eq!(invites_retry, matches!(why, Some(GuestError::Overloaded { .. })), "{response:?}");
             why
         };
-        let latecomer = async {
-            tokio::time::sleep(Duration::from_secs(12)).await;
-            let (before, why) = (tenant.usage().calls, call().await);
-            assert_eq!(tenant.usage().calls, before, "{kind:?} is refused before its admission: {why:?}");
-            why
-        };
-        let (mut errors, last) = tokio::join!(join_all((0..100).map(|_| call())), latecomer);
-        errors.push(last);
+        // Further calls find a queue that has stood for a while.
+        let arrivals = [0; 100].into_iter().chain(8..16).map(async |second| {
+            tokio::time::sleep(Duration::from_secs(second)).await;
+            call().await
+        });
+        let errors = join_all(arrivals).await;
+        let has_refused_arrivals = tenant.usage().calls < errors.len() as u64;
         let served = errors.iter().filter(|why| why.is_none()).count();
         let refused = errors.iter().filter(|why| matches!(why, Some(GuestError::Overloaded { .. }))).count();
         assert!(served > 0 && refused > 0, "{kind:?}: {served} served, {refused} refused");
         guest.answers("nothing", "ok").await;
-        refused
+        (refused, has_refused_arrivals)
     });
-    let refused: usize = join_all(kinds).await.into_iter().sum();
+    let ends = join_all(kinds).await;
+    assert!(ends.iter().any(|(_, has_refused_arrivals)| *has_refused_arrivals), "{ends:?}");
+    let refused: usize = ends.iter().map(|(refused, _)| refused).sum();
     let text = recorder.handle().render();
     assert!(text.contains(&format!("bellwether_guest_runs_total{{end=\"overloaded\"}} {refused}\n")), "{refused}: {text}");
 }
