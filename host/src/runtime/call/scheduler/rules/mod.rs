@@ -232,6 +232,8 @@ impl Rules {
 
     /// A call puts its turn off until its tenant is within its cores. Only other tenants get the thread meanwhile.
     pub(super) fn pause(&mut self, id: CallId) {
+        // Otherwise all its calls would leave their queues, only to pause.
+        self.tenants.entry(id.guest.tenant).or_default().blocks = false;
         self.turns.remove(&id);
         self.calls.entry(id).and_modify(|(state, _)| *state = State::Paused);
     }

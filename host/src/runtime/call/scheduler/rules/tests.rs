@@ -1,5 +1,5 @@
 use super::simulation::{End, Job, Outcome, THREADS, ms, simulate};
-use super::{Answer, GuestId, Rules, Terms};
+use super::{Answer, GuestId, Rules, Terms, Turn};
 
 /// Quotas, and the capacities that they give, in percent of a core.
 const QUOTAS: [(Option<u32>, u32); 3] = [(None, ALL), (Some(50), 50), (Some(10), 10)];
@@ -217,4 +217,17 @@ fn holder_of_a_lock_passes_waiters_that_keep_waking() {
     let waiter = Job { cost: 10, wait: Some((1, 1_000)), deadline: None, ..usual() };
     let holder = Job { at: 1_500, cost: 200, holds_lock: true, wait: None, patience: Some(600), ..waiter };
     assert_served(None, waiter.times(800).chain([holder]), |_| true);
+}
+
+#[test]
+fn tenant_that_blocks_gets_more_threads_until_it_pauses() {
+    let (mut rules, guest, cores) = (Rules::new(2), GuestId { tenant: 0, number: 0 }, Some(0.1));
+    for _ in 0..9 {
+        rules.arrive(guest, Terms::default(), cores, ms(0));
+    }
+    let first: Vec<_> = std::iter::from_fn(|| rules.grant(ms(0))).collect();
+    rules.end_turn(first[0], Turn { used: ms(1), is_urgent: false, cores }, ms(12));
+    let next: Vec<_> = std::iter::from_fn(|| rules.grant(ms(12))).collect();
+    rules.pause(next[0]);
+    assert_eq!((first.len(), next.len(), rules.grant(ms(12))), (1, 2, None));
 }
