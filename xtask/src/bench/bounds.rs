@@ -7,14 +7,14 @@ type Call = (&'static str, [u32; 3]);
 /// The default run checks these.
 const EVERYDAY: [Call; 5] = [
     ("cache-compute-hit", [1, 16, 414]),
-    ("cache-compute-miss-first", [3, 56, 414]),
+    ("cache-compute-miss-first", [3, 53, 414]),
     ("cache-update", [2, 28, 54]),
     ("lock-acquire-release", [2, 19, 58]),
     ("plugin-readme-whole", [6, 259, 295]),
 ];
 
 const FURTHER: [Call; 3] =
-    [("cache-compute-miss", [2, 49, 414]), ("plugin-readme", [6, 251, 229]), ("plugin-readme-reuse", [6, 153, 229])];
+    [("cache-compute-miss", [2, 47, 414]), ("plugin-readme", [6, 251, 229]), ("plugin-readme-reuse", [6, 153, 229])];
 
 /// Cases that are a count themselves.
 const SINGLE: [(&str, u32); 1] = [("cache-encrypted-size", 408)];
