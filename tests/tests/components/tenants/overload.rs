@@ -51,7 +51,7 @@ async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
         (refused, has_refused_arrivals)
     });
     let ends = join_all(kinds).await;
-    assert!(ends.iter().any(|(_, has_refused_arrivals)| *has_refused_arrivals), "{ends:?}");
+    assert!(ends.iter().all(|(_, has_refused_arrivals)| *has_refused_arrivals), "{ends:?}");
     let refused: usize = ends.iter().map(|(refused, _)| refused).sum();
     let text = recorder.handle().render();
     assert!(text.contains(&format!("bellwether_guest_runs_total{{end=\"overloaded\"}} {refused}\n")), "{refused}: {text}");
