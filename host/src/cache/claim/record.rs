@@ -1,4 +1,4 @@
-//! What a process knows of one entry: who computes it, who waits for it, and whether its fill is pending.
+//! What a process knows of one entry: its computation, its waiters and its pending fill.
 //!
 //! The transitions use no clock, store or task. They leave news for waiters, and list those that are to be woken.
 
