@@ -171,8 +171,8 @@ impl Template {
             ("{{logic}}", kind.logic().to_owned()),
             ("{{world}}", kind.world().to_owned()),
             ("{{world_snake}}", kind.world().replace('-', "_")),
-            // What the engine of JavaScript would otherwise import, and a stage may not. Without the first, a handler could not respond.
-            ("{{disable}}", (if kind == Kind::Http { "" } else { "--disable http " }).to_owned() + "--disable fetch-event"),
+            // What the engine of JavaScript would otherwise import, and a stage may not.
+            ("{{disable}}", (if kind.is_stage() { "--disable http " } else { "" }).to_owned() + "--disable fetch-event"),
             // The tools for JavaScript warn of older versions. Those for Python have a part of the same interface in an older one.
             ("{{wasi}}", (if language == Language::TypeScript { "0.2.10" } else { "0.2.0" }).to_owned()),
             ("{{sdk}}", sdk),

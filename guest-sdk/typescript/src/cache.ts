@@ -3,7 +3,7 @@
 import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
-import { call, checkText, checkTexts, milliseconds, optionalMilliseconds, refuseOldWorld, unwrap } from "./calls";
+import { call, checkText, checkTexts, invalid, milliseconds, optionalMilliseconds, refuseOldWorld, unwrap } from "./calls";
 import { encodeContent } from "./cbor";
 import { increment } from "./counter";
 import type { Guard } from "./guard";
@@ -42,6 +42,15 @@ export interface CacheOptions<T = unknown> {
   plain?: boolean;
 }
 
+/** Options that change only what they name. The cache keeps the platform's others. */
+export interface InheritingOptions<T = unknown> extends Omit<CacheOptions<T>, "expire" | "herd"> {
+  inherit: true;
+  /** The expiry of entries that are stored without their own; null for none. */
+  expire?: number | null;
+  /** Null turns herd protection off. */
+  herd?: Herd | null;
+}
+
 export interface EntryOptions {
   /** The data from which the value is computed: the same key with different content is a different entry. */
   content?: unknown;
@@ -57,6 +66,8 @@ export interface WriteOptions extends EntryOptions {
 export interface ComputeOptions extends WriteOptions {
   /** For how long nobody tries again after a failed computation. Replaces the platform's settings for failures. */
   failures?: number;
+  /** How long to wait for another caller's computation before `BusyError` is thrown. An outage is then an `UnavailableError`. */
+  wait?: number;
 }
 
 export interface UpdateOptions extends WriteOptions {
@@ -66,18 +77,24 @@ export interface UpdateOptions extends WriteOptions {
   replace?: boolean;
 }
 
+/** The options of `update`, with an expiry that can depend on its result. */
+export interface ResultOptions<T> extends Omit<UpdateOptions, "expire"> {
+  /** A function gets the new value. If it returns `undefined`, the entry keeps its expiry. */
+  expire?: number | ((value: T) => number | undefined);
+}
+
 /** The remaining lifetime of an entry in milliseconds: `Infinity` without an expiry, `undefined` without an entry. */
 export type Ttl = number | undefined;
 
 /** A named cache. It is opened by its first call, so it can be created while a module is loaded. */
 export class Cache<T = unknown> {
   readonly name: string;
-  readonly #options: CacheOptions<T>;
+  readonly #options: CacheOptions<T> | InheritingOptions<T>;
   readonly #id: string;
   readonly #open: () => wit.Cache;
   readonly #values: Values<T>;
 
-  constructor(name: string, options: CacheOptions<T> = {}) {
+  constructor(name: string, options: CacheOptions<T> | InheritingOptions<T> = {}) {
     const given = convert(options);
     this.name = name;
     this.#options = { ...options };
@@ -95,7 +112,7 @@ export class Cache<T = unknown> {
   }
 
   /**
-   * The value of an entry. If there is none, one caller among all processes computes it, and the others wait as long as that takes. An
+   * The value of an entry. If there is none, one caller among all processes computes it, and the others wait, by default without end. An
    * entry that cannot be read counts as missing. A value that cannot be stored is returned all the same, with a warning.
    */
   async getOrCompute<V extends T = T>(
@@ -142,8 +159,10 @@ export class Cache<T = unknown> {
    * `parse` ignores stay, and unchanged data keeps its stored form. A result that cannot be read back is an `EncodeError`, and one whose
    * data `parse` changes is returned with that change.
    */
-  async update<R extends Change<T>>(key: string, compute: (value: T | undefined) => R, options: UpdateOptions = {}): Promise<R> {
-    return update(this.#target(key, options), this.#values, compute, options.guard, options.replace);
+  async update<R extends Change<T>>(key: string, compute: (value: T | undefined) => R, options: ResultOptions<T> = {}): Promise<R> {
+    const { content, tags, expire, guard, replace } = options;
+    const [fixed, expireOf] = typeof expire === "function" ? [undefined, expire] : [expire, undefined];
+    return update(this.#target(key, { content, tags, expire: fixed }), this.#values, compute, { guard, replace, expireOf });
   }
 
   /**
@@ -250,6 +269,7 @@ export class Cache<T = unknown> {
       tags: checkTexts(options.tags, "tag"),
       expire: options.expire,
       failures: options.failures === undefined ? undefined : milliseconds(options.failures, "failures") || 1n,
+      wait: options.wait === undefined || options.wait === Infinity ? Infinity : Number(milliseconds(options.wait, "wait")),
       call: (perform) => this.#call(perform),
       values: this.#values as Values<unknown> as Values<V>,
     };
@@ -273,18 +293,24 @@ function stage(name: string | null | undefined): wit.Stage {
   return name === null ? { tag: "none" } : { tag: "named", val: name };
 }
 
-function convert({ version, expire, herd, identity, serializer, compressor }: CacheOptions): wit.CacheOptions {
+function convert(options: CacheOptions | InheritingOptions): wit.CacheOptions {
+  const { version, expire, herd, identity, serializer, compressor } = options;
   const common = { version: version?.toString(), identity: stage(identity), serializer: stage(serializer), compressor: stage(compressor) };
-  if ([expire, herd, identity, serializer, compressor].every((option) => option === undefined)) {
-    return { ...common, expire: { tag: "default" }, herd: { tag: "default" } };
+  const inherits = "inherit" in options && options.inherit;
+  if (inherits || [expire, herd, identity, serializer, compressor].every((option) => option === undefined)) {
+    return { ...common, expire: expiry(expire), herd: protection(herd) };
   }
-  const timeouts = herd && {
-    herdTimeout: milliseconds(herd.herdTimeout, "herdTimeout"),
-    extendTimeout: milliseconds(herd.extendTimeout, "extendTimeout"),
-  };
-  return {
-    ...common,
-    expire: expire === undefined ? { tag: "never" } : { tag: "after", val: milliseconds(expire, "expire") },
-    herd: timeouts ? { tag: "on", val: timeouts } : { tag: "off" },
-  };
+  if (expire === null) throw invalid("`expire` is null: leave it out, or add `inherit: true`");
+  return { ...common, expire: expiry(expire ?? null), herd: protection(herd ?? null) };
+}
+
+function expiry(expire: number | null | undefined): wit.Expiry {
+  if (expire === undefined) return { tag: "default" };
+  return expire === null ? { tag: "never" } : { tag: "after", val: milliseconds(expire, "expire") };
+}
+
+function protection(herd: Herd | null | undefined): wit.Herd {
+  if (!herd) return { tag: herd === undefined ? "default" : "off" };
+  const [herdTimeout, extendTimeout] = [milliseconds(herd.herdTimeout, "herdTimeout"), milliseconds(herd.extendTimeout, "extendTimeout")];
+  return { tag: "on", val: { herdTimeout, extendTimeout } };
 }

@@ -5,12 +5,14 @@ import { contract } from "#contract";
 
 import { howToSet, readSetting } from "./engine/settings";
 import type { Host } from "./host";
+import { pause } from "./instance";
 
 let current: readonly object[] | undefined;
 
 export const host: Host = {
   ...contract,
   now: () => performance.now(),
+  sleep: pause,
   passesNegatives: () => Symbol.for("bellwether.repairedBindings") in globalThis,
   setting: readSetting,
   howToSet,

@@ -73,7 +73,7 @@ export class ComputationFailedError extends BellwetherError {
   }
 }
 
-/** Somebody else still held the lock when the wait ended. */
+/** Somebody else still held the lock, or was still computing the value, when the wait ended. */
 export class BusyError extends BellwetherError {
   override readonly name = "BusyError";
 }

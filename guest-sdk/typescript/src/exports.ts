@@ -7,6 +7,8 @@ import { beginWork, finishWork } from "./background";
 import { IS_DEFAULT_ENGINE } from "./engine/kind";
 import { reportOf, shortened, textOf } from "./text";
 
+let watcher: ((thrown: unknown) => void) | undefined;
+
 /**
  * Makes a function fit for an export that returns `result<_, string>`: the host gets the text of what it throws. jco passes on a string,
  * but traps on an `Error`. A component also prints an `Error` with its stack.
@@ -38,7 +40,13 @@ export function main(program: () => unknown): { run(): Promise<void> } {
   };
 }
 
+/** Shows tests the errors that `withErrorText` turns into texts. */
+export function watchErrors(watch: (thrown: unknown) => void): void {
+  watcher = watch;
+}
+
 function fail(thrown: unknown): never {
+  watcher?.(thrown);
   try {
     // Tests under Node.js expect their errors. A stage under QuickJS traps if it prints, and is refused for a plain `console`.
     if (IS_DEFAULT_ENGINE && typeof thrown !== "string") globalThis.console.error(shortened(reportOf(thrown)));

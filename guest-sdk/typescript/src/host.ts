@@ -11,6 +11,7 @@ export interface Contract {
 export interface Host extends Contract {
   /** The time in milliseconds, for deadlines. */
   now(): number;
+  sleep(time: number): Promise<void>;
   /** False for a build without `cacheEngine`, in whose bindings a negative `s64` traps (ComponentizeJS#343). */
   passesNegatives(): boolean;
   setting(name: string): string | undefined;

@@ -1,7 +1,7 @@
 // Locks and caches for a guest of bellwether. README.md is the manual.
 
 export { Cache } from "./cache";
-export type { CacheOptions, ComputeOptions, EntryOptions, Herd, Ttl, UpdateOptions, WriteOptions } from "./cache";
+export type { CacheOptions, ComputeOptions, EntryOptions, Herd, InheritingOptions, ResultOptions, Ttl, UpdateOptions, WriteOptions } from "./cache";
 export { Float, Tagged } from "./cbor";
 export * from "./errors";
 export { main, withErrorText } from "./exports";
@@ -12,6 +12,7 @@ export type { ComputedEntry } from "./lookup";
 export { RateLimiter } from "./rate-limiter";
 export type { Decision, Rate } from "./rate-limiter";
 export { setting } from "./settings";
+export { sleep } from "./sleep";
 export { DELETE, KEEP } from "./update";
 export type { Change } from "./update";
 export { Uuid } from "./uuid";

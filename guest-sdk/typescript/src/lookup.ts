@@ -4,7 +4,7 @@ import { host } from "#host";
 
 import { attempt, checkTexts, invalid, optionalMilliseconds, orUndefined, waitFor } from "./calls";
 import { crc32 } from "./crc32";
-import { BellwetherError, ComputationFailedError, CorruptError, DeniedError, InvalidError } from "./errors";
+import { BellwetherError, BusyError, ComputationFailedError, CorruptError, DeniedError, InvalidError } from "./errors";
 import type * as wit from "./host";
 import { type Flight, SLICE, Signal, holdsAnything, instance, pause } from "./instance";
 import { textOf } from "./text";
@@ -33,6 +33,8 @@ export interface Request<T> {
   readonly tags: string[];
   readonly expire: number | undefined;
   readonly failures: bigint | undefined;
+  /** How long to wait for the computations of others. */
+  readonly wait: number;
   call<R>(perform: (cache: wit.Cache) => R): R;
   readonly values: Values<T>;
 }
@@ -69,10 +71,11 @@ interface Terms {
 export async function getOrCompute<T>(request: Request<T>, keys: readonly string[], compute: Compute<T>): Promise<T[]> {
   const values = new Map<string, T>();
   const within = host.computing.getStore() ?? [];
+  const left = countdown(request.wait);
   let isRetry = false;
   for (let open = [...new Set(keys)]; open.length > 0; open = open.filter((key) => !values.has(key))) {
     const flights = flightsOf(request, open);
-    const found = flights.size > 0 ? lookBesideFlights(request, open) : lookAndWait(request, open);
+    const found = flights.size > 0 ? lookBesideFlights(request, open) : lookAndWait(request, open, left);
     const missing = new Map<string, wit.Vacancy | undefined>();
     let error: Error | undefined;
     for (const [key, outcome] of found) {
@@ -90,8 +93,10 @@ export async function getOrCompute<T>(request: Request<T>, keys: readonly string
     if (missing.size > 0) {
       // The vacancies end here, before the next lookup can wait. So callers whose keys overlap do not deadlock.
       for (const [key, value] of await computeBatch(request, missing, compute, within, isRetry)) values.set(key, value);
+    } else if (left() <= 0 && open.every((key) => !values.has(key))) {
+      throw busy(request, open);
     } else if (awaited.length > 0) {
-      await Promise.all(awaited.map(([, flight]) => flight.ended.wait()));
+      await Promise.all(awaited.map(([, flight]) => flight.ended.wait(left())));
       for (const [key, { shared, failure, isRetry: wasRetry }] of awaited) {
         // After one failure the next waiter tries. If that one fails too, the others do not repeat it one by one.
         if (failure !== undefined && wasRetry) throw new ComputationFailedError(failure);
@@ -104,6 +109,13 @@ export async function getOrCompute<T>(request: Request<T>, keys: readonly string
     }
   }
   return keys.map((key) => values.get(key) as T);
+}
+
+/** Tells how much of a wait is left. An endless one saves the calls of the clock. */
+function countdown(wait: number): () => number {
+  if (wait === Infinity) return () => Infinity;
+  const deadline = host.now() + wait;
+  return () => Math.max(0, deadline - host.now());
 }
 
 function flightsOf(request: Request<unknown>, keys: string[]): Map<string, Flight> {
@@ -120,19 +132,19 @@ function flightsOf(request: Request<unknown>, keys: string[]): Map<string, Fligh
 /** Looks up entries of which this instance is computing one. That must not wait, but there may be a stale or a newer value. */
 function lookBesideFlights<T>(request: Request<T>, keys: string[]): Map<string, Found<T>> {
   try {
-    return look(request, keys, 0);
+    return look(request, keys, () => 0);
   } catch (error) {
     if (isMistake(error)) throw error;
     return new Map(keys.map((key) => [key, { tag: "busy" }]));
   }
 }
 
-function lookAndWait<T>(request: Request<T>, keys: string[]): Map<string, Found<T>> {
+function lookAndWait<T>(request: Request<T>, keys: string[], left: () => number): Map<string, Found<T>> {
   if (holdsAnything()) {
     try {
-      return look(request, keys, SLICE);
+      return look(request, keys, () => Math.min(SLICE, left()));
     } catch (error) {
-      if (isMistake(error) || error instanceof CorruptError) throw error;
+      if (isMistake(error) || error instanceof CorruptError || request.wait !== Infinity) throw error;
       // If the store is back by then, an endless wait could be for somebody who needs this instance's lock.
       if (instance.holdings.size > 0) return new Map(keys.map((key) => [key, { tag: "missing" }]));
       // Only an endless wait lets the platform decide about computing without the store. It can be for another instance, which must not
@@ -140,17 +152,17 @@ function lookAndWait<T>(request: Request<T>, keys: string[]): Map<string, Found<
       for (const flight of instance.claims) takeVacancy(flight)?.[Symbol.dispose]();
     }
   }
-  return look(request, keys, Infinity);
+  return look(request, keys, left);
 }
 
 /** Asks the host, and asks it again for the entries whose values have another type. It replaces those that have not changed. */
-function look<T>(request: Request<T>, keys: string[], wait: number): Map<string, Found<T>> {
+function look<T>(request: Request<T>, keys: string[], wait: () => number): Map<string, Found<T>> {
   const found = new Map<string, Found<T>>();
   let [open, checksums, hasWork] = [keys, [] as number[], false];
   for (let lookups = 0; lookups < MAX_LOOKUPS && open.length > 0; lookups++) {
     let outcomes: wit.Outcome[];
     try {
-      outcomes = ask(request, open, hasWork ? 0 : wait, checksums);
+      outcomes = ask(request, open, hasWork ? 0 : wait(), checksums);
     } catch (error) {
       if (!hasWork) throw error;
       // The caller deals with the other entries, and then asks again with its own wait.
@@ -320,6 +332,11 @@ function dropVacancies(found: Map<string, Found<unknown>>): void {
 /** Whether the call itself is wrong, whatever the state of the store. */
 function isMistake(error: unknown): boolean {
   return error instanceof InvalidError || error instanceof DeniedError || !(error instanceof BellwetherError);
+}
+
+function busy({ cache, wait }: Request<unknown>, [key]: string[]): BusyError {
+  const entry = `the entry ${JSON.stringify(key)} of the cache ${JSON.stringify(cache)}`;
+  return new BusyError(`somebody else is still computing ${entry} after ${wait} ms: try again, or wait longer`);
 }
 
 function recursive({ cache }: Request<unknown>, key: string): InvalidError {

@@ -3,14 +3,21 @@
 import { instance } from "./instance";
 import { store } from "./memory/store";
 import { type Rate, convertRate } from "./rate-limiter";
+import { resetImports } from "./testing/imports";
+import { resetRequests } from "./testing/requests";
 
-/** Empties all locks, caches, rate limiters and settings, and ends an outage. Call it before each test. */
+export { answerImports } from "./testing/imports";
+export { answerRequests } from "./testing/requests";
+
+/** Empties all locks, caches, rate limiters, settings and answers, and ends an outage. Call it before each test. */
 export function reset(): void {
   store.reset();
+  resetImports();
+  resetRequests();
   for (const held of [instance.flights, instance.claims, instance.holdings, instance.queues]) held.clear();
 }
 
-/** Moves the clock of expiries, leases and rates forward. That clock does not move otherwise, so a slow test has the same result. */
+/** Moves the clock of expiries, leases and rates forward. Only `sleep` moves it otherwise, so a slow test has the same result. */
 export function advance(milliseconds: number): void {
   store.now += milliseconds;
 }

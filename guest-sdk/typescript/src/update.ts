@@ -2,7 +2,7 @@
 //
 // Nothing here awaits. A revision has the process's turn on its key, and another promise that waited for that turn would block the instance.
 
-import { call, invalid } from "./calls";
+import { call, invalid, optionalMilliseconds } from "./calls";
 import { encodeValue } from "./cbor";
 import { isInteger } from "./cbor-items";
 import { conflictOf } from "./comparison";
@@ -36,7 +36,15 @@ export interface Step {
   options?: wit.FillOptions;
 }
 
-export function update<T, R>(target: Target, values: Values<T>, compute: (value: T | undefined) => R, guard: Guard | undefined, replace = false): R {
+interface Rules<T> {
+  guard?: Guard;
+  replace?: boolean;
+  /** The expiry of a new value, in place of that of the target. */
+  expireOf?: (value: T) => number | undefined;
+}
+
+export function update<T, R>(target: Target, values: Values<T>, compute: (value: T | undefined) => R, rules: Rules<T> = {}): R {
+  const { guard, replace = false, expireOf } = rules;
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
   /** The value that the host is given, while it has not asked for another. */
@@ -47,11 +55,13 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
     const result = compute(old.value);
     checkResult(result, stored);
     const written = result === KEEP || result === DELETE ? undefined : old.replace(result);
+    const options = written && expireOf && { ...target.options, expire: optionalMilliseconds(expireOf(written.value), "expire") };
     if (guard !== undefined) checkHeld(guard);
     if (written === undefined) return { result, change: { tag: result === KEEP ? "keep" : "delete" } };
     sent = written;
     // If `parse` changes data, the caller gets what readers get, as from a computation.
-    return { result: conflictOf(result, written.value) ? (written.value as unknown as R) : result, stored, change: { tag: "set", val: written.cbor } };
+    const returned = conflictOf(result, written.value) ? (written.value as unknown as R) : result;
+    return { result: returned, stored, options, change: { tag: "set", val: written.cbor } };
   };
   let last: ReturnType<typeof decide>;
   try {

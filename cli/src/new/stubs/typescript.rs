@@ -15,7 +15,7 @@ const KEYWORDS: &str = "arguments await break case catch class const continue de
 
 const HEAD: &str = r#"// A plugin: it exports the functions of the world in `wit`. Each returns an empty value until you write it.
 //
-// Locks and caches: `import { Cache, withLock } from "bellwether-guest"`.
+// Locks, caches and settings: `import { Cache, setting, withLock } from "bellwether-guest"`. `fetch` sends requests, and `console` logs.
 "#;
 
 const SDK: &str = "bellwether-guest";
@@ -38,7 +38,8 @@ test("the plugin loads", () => {
 "#;
 
 pub(super) fn generate(world: &World) -> Files {
-    let (scopes, names) = (scopes(world), Names::new("Array Error Promise"));
+    // An export must not hide a global that its author needs.
+    let (scopes, names) = (scopes(world), Names::new("Array Error Promise console fetch"));
     let mut writer = Writer { world, names, in_interface: false };
     let code: String = scopes.iter().map(|scope| writer.scope(scope, &scopes)).collect();
     let imports = writer.names.imports().into_iter().map(|(module, items)| {

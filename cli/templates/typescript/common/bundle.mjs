@@ -5,4 +5,5 @@ import { bundleOptions, cacheEngine } from "bellwether-guest/build";
 // This also corrects how the engine passes integers to and from the host.
 await cacheEngine();
 
-export default bundleOptions();
+// Code that never names `fetch` gets no import of wasi:http, so that a host without HTTP can load it.
+export default bundleOptions({ optionalHttp: true });

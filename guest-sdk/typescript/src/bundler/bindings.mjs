@@ -22,7 +22,7 @@ const MARK = 'contentGlobal[Symbol.for("bellwether.repairedBindings")] = true;\n
 
 const NO_HTTP =
   "`fetch` needs wasi:http, which this component does not import: remove `--disable http` from the script `build` in package.json, " +
-  "and let the platform allow the server, as with `--allow HOST`. A stage cannot send requests.";
+  "or `optionalHttp` from bundle.mjs, and let the platform allow the server, as with `--allow HOST`. A stage cannot send requests.";
 
 /**
  * @param {string} source

@@ -9,6 +9,7 @@ import { pathToFileURL } from "node:url";
 import { repairBindings } from "./bindings.mjs";
 import { withCache } from "./engine-cache.mjs";
 import { withFailureReports } from "./failures.mjs";
+import { neededFeatures } from "./optional-http.mjs";
 import { keepingEntropy, withRandomNumbers } from "./random.mjs";
 import { explainBuildErrors } from "./source-lines.mjs";
 
@@ -22,9 +23,10 @@ export async function cacheEngine() {
   const library = await import(pathToFileURL(join(tool, "lib/spidermonkey-embedding-splicer.js")).href);
   const { splicer } = /** @type {{ splicer: import("./engine-cache.mjs").Splicer }} */ (library);
   const cached = withCache(splicer, resolve("node_modules/.cache/bellwether-guest"), manifest);
-  splicer.stubWasi = keepingEntropy(cached.stubWasi);
-  splicer.spliceBindings = (module, features, ...more) => {
-    const spliced = /** @type {{ jsBindings: string }} */ (cached.spliceBindings(module, features, ...more));
+  splicer.spliceBindings = (module, enabled, ...more) => {
+    const spliced = /** @type {{ jsBindings: string }} */ (cached.spliceBindings(module, enabled, ...more));
+    const features = neededFeatures(enabled, spliced.jsBindings);
+    splicer.stubWasi = (built, _, ...rest) => keepingEntropy(cached.stubWasi)(built, features, ...rest);
     return { ...spliced, jsBindings: withRandomNumbers(withFailureReports(repairBindings(spliced.jsBindings, features)), features) };
   };
   explainBuildErrors();

@@ -1,15 +1,21 @@
 // What the `bundle.mjs` of a project gives jco. It runs under Node.js without a bundler, so its types are in comments.
 
-import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { URL, fileURLToPath } from "node:url";
 
+import { findFetch } from "./optional-http.mjs";
 import { recordSourceLines } from "./source-lines.mjs";
+import { readTypes } from "./world.mjs";
 
 export { cacheEngine } from "./engine.mjs";
+export { testOptions } from "./tests.mjs";
 
-/** The options of the bundler, for the world whose types `jco guest-types` has written into `types`. */
-export function bundleOptions() {
+/**
+ * The options of the bundler, for the world whose types `jco guest-types` has written into `types`. With `optionalHttp` and `cacheEngine`, the
+ * component imports wasi:http only if its code uses it.
+ */
+export function bundleOptions({ optionalHttp = false } = {}) {
   const { modules, world } = readTypes("types");
   const imports = (/** @type {string} */ name) => world.includes(`// import ${name}`);
   const hasEnvironment = imports("wasi:cli/environment@0.2.10");
@@ -20,11 +26,12 @@ export function bundleOptions() {
     imports("bellwether:sync/types@1.1.") ? ["bellwether-1.1"] : [],
     imports("bellwether:sync/types@0.") ? [] : ["bellwether-1"],
     imports("wasi:config/store@0.2.0-rc.1") ? ["wasi-config"] : [],
+    imports("wasi:config/store@0.2.0-draft") ? ["wasi-config-draft"] : [],
     hasEnvironment ? ["wasi-environment"] : [],
   ];
   return {
     // The host provides what imports like "bellwether:sync/lock@1.2.0" name, and the platform the other interfaces of its world.
-    external: [/^(bellwether|wasi):/, ...modules],
+    external: [/^(bellwether|wasi):/, ...modules.keys()],
     resolve: { conditionNames: [...conditions.flat(), "import", "default"] },
     // The engine of the component knows numbers such as `200n`.
     transform: { target: "es2022" },
@@ -32,23 +39,11 @@ export function bundleOptions() {
       // A stage has no timers and no requests.
       importFirst(fileURLToPath(new URL(`../engine/${isStage ? "crypto" : "index"}.ts`, import.meta.url))),
       !hasEnvironment && warnOfEnvironment(),
+      optionalHttp && findFetch(),
       recordSourceLines(),
       keepBundle(resolve("build/component.js")),
     ],
   };
-}
-
-/**
- * The modules that the types declare, and the declaration of the world, whose comments name its imports and exports.
- * @param {string} folder
- */
-function readTypes(folder) {
-  const names = existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: "utf8" }) : [];
-  const paths = names.filter((name) => name.endsWith(".d.ts")).map((name) => join(folder, name));
-  // jco leaves the files of earlier worlds in the folder, so the latest comes first.
-  const texts = paths.sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs).map((path) => readFileSync(path, "utf8"));
-  const modules = texts.flatMap((text) => Array.from(text.matchAll(/^declare module ['"](.+)['"]/gm), ([, name = ""]) => name));
-  return { modules, world: texts.find((text) => /; \/\/ (import|export) /.test(text)) ?? "" };
 }
 
 /**

@@ -7,7 +7,7 @@ import { ReadWriteLock } from "bellwether:sync/read-write-lock@0.2.1";
 import { Semaphore } from "bellwether:sync/semaphore@0.2.1";
 import type { Error as OldFailure } from "bellwether:sync/types@0.2.1";
 
-import { ENDLESS, attempt, fail, failure, timeOf, valueFormOf } from "../calls";
+import { ENDLESS, attempt, fail, failure, refuseOldWorld, timeOf, valueFormOf } from "../calls";
 import type * as wit from "../host";
 
 export const contract: wit.Contract = {
@@ -32,9 +32,11 @@ function convert(old: OldFailure): wit.Failure {
 }
 
 function openCache(name: string, { version, expire, herd, identity, serializer, compressor }: wit.CacheOptions): wit.Cache {
-  // The SDK leaves either all options to the platform, or neither the expiry nor the herd protection.
+  // This version leaves either all options to the platform, or neither the expiry nor the herd protection.
+  const hasOwn = [expire, herd, identity, serializer, compressor].some(({ tag }) => tag !== "default");
+  if (hasOwn && (expire.tag === "default" || herd.tag === "default")) refuseOldWorld("caches with `inherit`", "1.0.0");
   const own = { expire: timeOf(expire), herd: herd.tag === "on" ? herd.val : undefined, identity, serializer, compressor };
-  const options = expire.tag === "default" ? undefined : own;
+  const options = hasOwn ? own : undefined;
   const open = () => (version === undefined ? caches.Cache.open(name, options) : caches.Cache.openVersion(name, version, options));
   const cache = call(open);
   return {

@@ -8,12 +8,14 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Host } from "../host";
 import { caches } from "./caches";
 import { locks } from "./locks";
+import { sleep } from "./sleep";
 import { store } from "./store";
 
 export const host: Host = {
   ...caches,
   ...locks,
   now: () => performance.now(),
+  sleep,
   passesNegatives: () => true,
   setting: (name) => store.settings.get(name) ?? (Object.hasOwn(process.env, name) ? process.env[name] : undefined),
   howToSet: (name) => `give it with \`setSetting("${name}", value)\` in a test, and with \`--config-value\` or \`--env\` in a component`,

@@ -1,0 +1,30 @@
+// What the declarations of `jco guest-types` tell about the world of a project.
+
+import { existsSync, readFileSync, readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+
+/**
+ * The declaration of each module by its name, and that of the world, whose comments name its imports and exports.
+ * @param {string} folder
+ */
+export function readTypes(folder) {
+  const names = existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: "utf8" }) : [];
+  const paths = names.filter((name) => name.endsWith(".d.ts")).map((name) => join(folder, name));
+  // jco leaves the files of earlier worlds in the folder, so the latest comes first.
+  const texts = paths.sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs).map((path) => readFileSync(path, "utf8"));
+  /** @type {Map<string, string>} */
+  const modules = new Map();
+  for (const declaration of texts.flatMap((text) => text.split(/^(?=declare module )/m))) {
+    const name = /^declare module ['"](.+)['"]/.exec(declaration)?.[1];
+    if (name !== undefined && !modules.has(name)) modules.set(name, declaration);
+  }
+  return { modules, world: [...modules.values()].find((text) => /; \/\/ (import|export) /.test(text)) ?? "" };
+}
+
+/**
+ * The functions and classes of a module.
+ * @param {string} declaration
+ */
+export function valuesOf(declaration) {
+  return Array.from(declaration.matchAll(/^ *export (?:(?:async )?function|class|\{ \w+ as) (\w+)/gm), ([, name = ""]) => name);
+}
