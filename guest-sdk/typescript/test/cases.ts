@@ -49,6 +49,27 @@ export const CASES: Record<string, Case> = {
     for (const bad of [undefined, new Date(NaN), new URL("https://example.com")]) await rejects(cache.set("bad", bad), sdk.EncodeError);
   },
 
+  async "lookup with a wait gives up on a slow computation, and gets the value of a quick one"(name) {
+    const cache = new Cache(name);
+    let finish = () => {};
+    const computed = cache.getOrCompute("slow", () => new Promise((resolve) => (finish = () => resolve(1))));
+    for (const wait of [0, 20]) await rejects(cache.getOrCompute("slow", unexpected, { wait }), sdk.BusyError, /still computing the entry "slow"/);
+    // The free key is computed all the same.
+    await rejects(cache.getOrComputeMany(["slow", "free"], () => [2], { wait: 20 }), sdk.BusyError, /"slow"/);
+    const waited = cache.getOrCompute("slow", unexpected, { wait: 60_000 });
+    finish();
+    equal([await computed, await waited, await cache.getOrCompute("free", unexpected, { wait: 0 })], [1, 1, 2]);
+    await rejects(cache.getOrCompute("slow", unexpected, { wait: -1 }), sdk.InvalidError, /`wait`/);
+  },
+
+  async "sleep lets an entry expire, and refuses unusable times"(name) {
+    const cache = new Cache(name);
+    await cache.set("key", 1, { expire: 20 });
+    await sdk.sleep(50);
+    equal(await cache.exists("key"), false);
+    for (const time of [-1, NaN, Infinity]) await rejects(sdk.sleep(time), sdk.InvalidError, /`time`/);
+  },
+
   async "hit and miss have the types of the computed value"(name) {
     const value = { when: new Date(1), stock: new Map([["apple", 3n]]), tags: new Set(["a"]), huge: -(2n ** 80n), samples: Float32Array.of(NaN) };
     const cache = new Cache(name);
@@ -405,6 +426,10 @@ export const CASES: Record<string, Case> = {
 
 /** Cases for a store that is unavailable. */
 export const OUTAGE_CASES: Record<string, Case> = {
+  async "outage fails a lookup with a wait"(name) {
+    await rejects(new Cache(name).getOrCompute("key", unexpected, { wait: 20 }), sdk.UnavailableError);
+  },
+
   async "outage fails reads, writes and locks"(name) {
     await rejects(new Cache(name).get("key"), sdk.UnavailableError);
     await rejects(new Cache(name).set("key", 1), sdk.UnavailableError);

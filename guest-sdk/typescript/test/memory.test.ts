@@ -67,15 +67,37 @@ test("limiter with the platform's rate rounds waits up, and does not drift", asy
 });
 
 const DEFAULT = { tag: "default" } as const;
-const hostCache = Object.getPrototypeOf(
-  host.Cache.open("any", { expire: DEFAULT, herd: DEFAULT, identity: DEFAULT, serializer: DEFAULT, compressor: DEFAULT }),
-);
+const DEFAULTS = { expire: DEFAULT, herd: DEFAULT, identity: DEFAULT, serializer: DEFAULT, compressor: DEFAULT };
+const hostCache = Object.getPrototypeOf(host.Cache.open("any", DEFAULTS));
 
 test("increment, touch and setIfAbsent are one `apply` each, if the bindings can pass it", async (t) => {
   const [{ mock }, cache] = [t.mock.method(hostCache, "apply"), new Cache("pages")];
   assert.deepEqual([await cache.setIfAbsent("key", 1), await cache.increment("key", -3), await cache.touch("key")], [true, -2, true]);
   t.mock.method(host, "passesNegatives", () => false);
   assert.deepEqual([await cache.increment("key", -1), await cache.increment("key"), mock.callCount()], [-3, -2, 4]);
+});
+
+test("cache with `inherit` leaves what it does not name to the platform", async (t) => {
+  const { mock } = t.mock.method(host.Cache, "open");
+  const opened = async (options: ConstructorParameters<typeof Cache>[1]) => {
+    await new Cache(`inherits-${mock.callCount()}`, options).withVersion(2).get("key");
+    const { expire, herd } = mock.calls[mock.callCount() - 1].arguments[1];
+    return `${expire.tag} ${herd.tag}`;
+  };
+  assert.equal(await opened({ inherit: true, serializer: "json" }), "default default");
+  assert.equal(await opened({ inherit: true, expire: 1 }), "after default");
+  assert.equal(await opened({ inherit: true, expire: null }), "never default");
+  assert.equal(await opened({ inherit: true, herd: null }), "default off");
+  assert.equal(await opened({ inherit: true, herd: { herdTimeout: 1, extendTimeout: 1 } }), "default on");
+  assert.deepEqual([await opened({}), await opened({ serializer: "json" }), await opened({ expire: 1 })], ["default default", "never off", "after off"]);
+  assert.throws(() => new Cache("pages", { expire: null } as never), { name: "InvalidError", message: /add `inherit: true`/ });
+});
+
+test("lookup with a wait gives up on the computation of another instance", async () => {
+  host.Cache.open("pages", DEFAULTS).lookup(["key"], { wait: { tag: "none" }, tags: [], unreadable: new Uint32Array() });
+  const lookup = () => new Cache("pages").getOrCompute("key", () => 1, { wait: 20 });
+  await assert.rejects(lookup(), { name: "BusyError" });
+  await assert.rejects(withLock("job", lookup), { name: "BusyError" });
 });
 
 test("increment to an unsafe sum is taken back, or says that it may have happened", async (t) => {

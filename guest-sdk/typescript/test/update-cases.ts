@@ -28,6 +28,15 @@ export const UPDATE_CASES: Record<string, Case> = {
     equal([await cache.get("key"), await cache.get("key", { content: 1 })], [undefined, new Set([1])]);
   },
 
+  async "update takes the expiry from its result"(name) {
+    const cache = new Cache<number>(name);
+    const options = { expire: (minutes: number) => (minutes === 0 ? undefined : minutes * MINUTE) };
+    const left = async (result: number | typeof KEEP) => (await cache.update("key", () => result, options), minutesLeft(cache, "key"));
+    equal([await left(5), await left(9), await left(0), await left(KEEP)], [5, 9, 9, 9]);
+    await rejects(left(-1), InvalidError, /`expire`/);
+    equal(await cache.get("key"), 0);
+  },
+
   async "update stores what its `parse` reads back, and keeps what that strips"(name) {
     const parse = (read: unknown) => {
       const { cents } = read as { cents: unknown };

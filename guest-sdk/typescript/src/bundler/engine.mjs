@@ -12,6 +12,7 @@ import { withFailureReports } from "./failures.mjs";
 import { neededFeatures } from "./optional-http.mjs";
 import { keepingEntropy, withRandomNumbers } from "./random.mjs";
 import { explainBuildErrors } from "./source-lines.mjs";
+import { checkExports, readTypes } from "./world.mjs";
 
 /** Makes the build in this process correct the engine and its bindings, name the lines of failures, and keep the prepared engine for later builds. */
 export async function cacheEngine() {
@@ -23,7 +24,10 @@ export async function cacheEngine() {
   const library = await import(pathToFileURL(join(tool, "lib/spidermonkey-embedding-splicer.js")).href);
   const { splicer } = /** @type {{ splicer: import("./engine-cache.mjs").Splicer }} */ (library);
   const cached = withCache(splicer, resolve("node_modules/.cache/bellwether-guest"), manifest);
+  // jco changes the working directory before these steps.
+  const types = readTypes("types");
   splicer.spliceBindings = (module, enabled, ...more) => {
+    checkExports(types);
     const spliced = /** @type {{ jsBindings: string }} */ (cached.spliceBindings(module, enabled, ...more));
     const features = neededFeatures(enabled, spliced.jsBindings);
     splicer.stubWasi = (built, _, ...rest) => keepingEntropy(cached.stubWasi)(built, features, ...rest);

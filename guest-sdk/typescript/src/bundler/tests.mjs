@@ -1,14 +1,16 @@
 // Bundles the unit tests of a project for Node.js.
 
+import { readdirSync } from "node:fs";
 import { URL, fileURLToPath } from "node:url";
 
 import { readTypes, valuesOf } from "./world.mjs";
 
 const PREFIX = "\0bellwether-import:";
 
-/** The options of rolldown for tests. Their failures name lines of the sources, and `answerImports` answers the imports of the world. */
+/** The options of rolldown for `src/*.test.ts`. Their failures name lines of the sources, and `answerImports` answers the imports of the world. */
 export function testOptions() {
-  return { platform: "node", output: { dir: "build/tests", cleanDir: true, sourcemap: true }, plugins: [replaceImports(), setUp()] };
+  const input = readdirSync("src").flatMap((name) => (/^[^.].*\.test\.ts$/.test(name) ? [`src/${name}`] : []));
+  return { input, platform: "node", output: { dir: "build/tests", cleanDir: true, sourcemap: true }, plugins: [replaceImports(), setUp()] };
 }
 
 function replaceImports() {

@@ -22,6 +22,19 @@ export function readTypes(folder) {
 }
 
 /**
+ * Refuses what `bellwether new` refuses, for a world that has changed since. componentize-js would panic, and name nothing.
+ * @param {ReturnType<typeof readTypes>} types
+ */
+export function checkExports({ modules, world }) {
+  const interfaces = Array.from(world.matchAll(/; \/\/ export (\S+)/g), ([, name = ""]) => modules.get(name) ?? "");
+  const [, name] = /^ *(?:export |static |function |async )*(\w+)\(.*\): Promise<.*;$/m.exec([world, ...interfaces].join("\n")) ?? [];
+  if (name === undefined) return;
+  const inWit = name.replace(/^_/, "").replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+  // eslint-disable-next-line @typescript-eslint/only-throw-error -- jco would bury the message of an Error under its own stack.
+  throw `the engine of JavaScript cannot export the \`async func\` \`${inWit}\`: declare it without \`async\`, or choose another language`;
+}
+
+/**
  * The functions and classes of a module.
  * @param {string} declaration
  */

@@ -85,6 +85,10 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
     const load = (id: bigint) => new Cache(name).getOrCompute("key", () => ({ id }));
     return Response.json([await load(7n), await load(8n)].map(({ id }) => `${typeof id} ${id}`));
   },
+  async minutes(name) {
+    const left = (cache: Cache) => cache.set("key", 1).then(async () => String(Math.ceil(Number(await cache.ttl("key")) / 60_000)), String);
+    return Response.json([await left(new Cache(name, { inherit: true, serializer: "json" })), await left(new Cache(name, { serializer: "json" }))]);
+  },
   noted: async (name) => new Response((await new Cache<string>("later").get(name)) ?? ""),
   async case(name) {
     const outcome = await ALL_CASES[name](name, sleep).then(() => "passed", String);

@@ -1,4 +1,4 @@
-// The component for `plugin.wit`, which is built without wasi:http.
+// The component for `plugin.wit`, in which the build finds no use of wasi:http.
 
 import { withErrorText } from "../../src/exports";
 import given from "../build/plugin/given.json";
@@ -23,7 +23,7 @@ const early = {
   ec: await signed(ECDSA, ecKey),
 };
 
-export const load = withErrorText(async (url: string) => (await fetch(url)).text());
+export const load = withErrorText(async (url: string) => (await Reflect.get(globalThis, "fetch")(url)).text());
 export const outcome = (name: string) => perform(CRYPTO_CALLS[name], given, true);
 
 export async function report(): Promise<string> {

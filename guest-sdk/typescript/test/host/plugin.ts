@@ -1,10 +1,11 @@
 // Builds `plugin-component.ts` as a new plugin is built, and calls it. `BELLWETHER` is the path of the program.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFile, execFileSync, spawnSync } from "node:child_process";
 import { verify } from "node:crypto";
 import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { before, test } from "node:test";
+import { promisify } from "node:util";
 
 import { perform } from "../parity/call";
 import { CRYPTO_CALLS } from "../parity/crypto";
@@ -16,6 +17,11 @@ const cwd = "build/plugin";
 const given = makeGiven("");
 let built = "";
 
+function build(source: string, out: string): string {
+  const options = ["--bundle-config", "bundle.mjs", "--wit", "../../host/plugin.wit", "--disable", "fetch-event"];
+  return execFileSync("jco", ["componentize", `../../host/${source}`, ...options, "--out", out], { cwd, encoding: "utf8" });
+}
+
 function call(text: string): string {
   const command = ["call", "plugin.wasm", text, "--store", "memory:"];
   const { status, stdout, stderr } = spawnSync(process.env.BELLWETHER ?? "bellwether", command, { cwd, encoding: "utf8" });
@@ -26,11 +32,7 @@ before(() => {
   mkdirSync(cwd, { recursive: true });
   writeFileSync(`${cwd}/given.json`, JSON.stringify(given));
   copyFileSync("build/1.2.0/bundle.mjs", `${cwd}/bundle.mjs`);
-  const options = ["--bundle-config", "bundle.mjs", "--wit", "../../host/plugin.wit", "--disable", "http", "--disable", "fetch-event"];
-  built = execFileSync("jco", ["componentize", "../../host/plugin-component.ts", ...options, "--out", "plugin.wasm"], {
-    cwd,
-    encoding: "utf8",
-  });
+  built = build("plugin-component.ts", "plugin.wasm");
 });
 
 test("integers keep their signs in both directions", () => {
@@ -73,5 +75,17 @@ test("two instances", async (t) => {
 test(HOST_DIFFERENCES.noHttp, async (t) => {
   const web = await startServer();
   t.after(web.stop);
-  assert.match(call(`load("${web.url}")`), /remove `--disable http`/);
+  assert.match(call(`load("${web.url}")`), /`optionalHttp` from bundle.mjs/);
+});
+
+test("plugin imports wasi:http only if it names `fetch`, and then sends", async (t) => {
+  build("sender.ts", "sender.wasm");
+  const importsHttp = (component: string) => execFileSync("jco", ["wit", component], { cwd, encoding: "utf8" }).includes("import wasi:http/");
+  assert.deepEqual(["plugin.wasm", "sender.wasm"].map(importsHttp), [false, true]);
+  const web = await startServer();
+  t.after(web.stop);
+  // The server is in this process, so the call must not block.
+  const command = ["call", "sender.wasm", `load("${web.url}/echo")`, "--store", "memory:", "--allow", new URL(web.url).host];
+  const { stdout } = await promisify(execFile)(process.env.BELLWETHER ?? "bellwether", command, { cwd });
+  assert.equal(stdout.trim(), 'ok("200")');
 });

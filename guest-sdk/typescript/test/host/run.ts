@@ -94,6 +94,7 @@ before(async () => {
   const given = ["--env", "CURRENCY=NOK", "--env", "EARLY=1", "--env", "BOTH=env", "--config-value", "BOTH=config", "--allow", new URL(web.url).host];
   given.push(...Object.entries(VARIABLES).flatMap(([name, value]) => ["--env", `${name}=${value}`]));
   const caches = ["json", "postcard"].map((name) => `[caches.${name}]\nserializer = "${name}"\n`);
+  caches.push('[caches.hourly]\nexpire = "1h"\n');
   writeFileSync("build/platform.toml", `version = 1\n[guest]\nlocks = ["*"]\ncaches = ["*"]\n${caches.join("")}`);
   const host = await start(process.env.BELLWETHER ?? "bellwether", [...serve, ...given, "--config", "platform.toml"], /listening on/);
   host.stderr?.on("data", (chunk) => (log += chunk));
@@ -173,6 +174,12 @@ test("computed value is stored with the serializer that the platform has chosen"
   assert.deepEqual(JSON.parse(await get("/types/json")), ["number 7", "number 7"]);
   await logged(/"json" stores a value that comes back changed: `value\.id` is a bigint/);
   assert.deepEqual(JSON.parse(await get("/types/postcard")), ["bigint 7", "bigint 7"]);
+});
+
+test("cache with `inherit` keeps the expiry of the platform, or an old world says why not", async () => {
+  const [inherited, replaced] = JSON.parse(await get("/minutes/hourly"));
+  assert.match(inherited, CONTRACT === "0.2.1" ? /InvalidError: .*`inherit` need version 1\.0\.0/ : /^60$/);
+  assert.equal(replaced, "Infinity");
 });
 
 test("handler gets the method, URL, headers and body, and sends a large body", async () => {

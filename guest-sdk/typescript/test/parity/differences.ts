@@ -136,5 +136,5 @@ export const HOST_DIFFERENCES = {
   earlyValues: "At the top of a module, `Date.now()` and `Math.random()` give all instances the value of the build. `Math.random()` warns.",
   earlySecrets: "At the top of a module, `crypto.getRandomValues` and `crypto.randomUUID` throw.",
   allowedHosts: "`fetch` reaches only the hosts of `--allow`.",
-  noHttp: "In a new plugin or program, `fetch` throws a `TypeError`.",
+  noHttp: "With `optionalHttp`, a `fetch` that the code never names throws a `TypeError`.",
 };
