@@ -10,7 +10,7 @@ import refusals
 from cases import CASES, cache, door
 from update_cases import UPDATE_CASES
 
-from bellwether_guest import Decision, Guard, InvalidError, NotHeldError, Rate, RateLimiter, UnavailableError, lock, testing
+from bellwether_guest import Cache, Decision, Guard, Herd, InvalidError, NotHeldError, Rate, RateLimiter, UnavailableError, lock, testing
 
 
 @pytest.mark.filterwarnings("ignore:.*the expiry is less than 1 ms")
@@ -152,3 +152,21 @@ def test_decision_is_compared_and_unpacked_without_its_time_until_full():
 def test_operations_do_not_read_the_value(monkeypatch):
     monkeypatch.setattr(type(cache._handle), "revise", None)
     assert (cache.set_if_absent("a", 1), cache.increment("a"), cache.touch("a")) == (True, 2, True)
+
+
+@pytest.mark.parametrize(
+    ("options", "expire", "herd"),
+    [
+        ({}, "Default", "Default"),
+        ({"expire": None, "herd": None}, "Default", "Default"),
+        ({"serializer": "json"}, "Never", "Off"),
+        ({"inherit": True, "serializer": "json"}, "Default", "Default"),
+        ({"inherit": True, "expire": 5}, "After", "Default"),
+        ({"inherit": True, "expire": None}, "Never", "Default"),
+        ({"inherit": True, "herd": None}, "Default", "Off"),
+        ({"inherit": True, "herd": Herd(5)}, "Default", "On"),
+    ],
+)
+def test_cache_inherits_the_options_that_it_does_not_name(options, expire, herd):
+    sent = Cache("a", **options)._handle.options
+    assert (type(sent.expire).__name__, type(sent.herd).__name__) == (f"Expiry_{expire}", f"Herd_{herd}")

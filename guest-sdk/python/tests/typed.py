@@ -1,6 +1,6 @@
 """What mypy has to accept. It has to refuse each line with `type: ignore`, or else it reports that comment as unused."""
 
-from bellwether_guest import KEEP, Cache, CachedFunction, Marker, setting
+from bellwether_guest import KEEP, Cache, CachedFunction, Computed, Marker, setting
 
 cache = Cache("shop")
 
@@ -26,6 +26,12 @@ def lengths(words: list[str]) -> dict[str, int]:
     return {word: len(word) for word in words}
 
 
+@cache.cached()
+def token(scope: str) -> Computed[str]:
+    return Computed(scope, expire=60)
+
+
+tokens: tuple[str, str] = (token("read"), cache.get_or_compute("a", lambda: Computed("text", tags=["a"])))
 function: CachedFunction[[list[str]], dict[str, int]] = lengths
 results: tuple[str, str, int, int, float] = (
     Catalogue().title(7),

@@ -6,6 +6,8 @@ Outside a component they are in memory, so that a guest can be tested without a 
 from ._arguments import Duration
 from ._cache import Cache, Herd
 from ._cached import CachedFunction, CachedMethod
+from ._clock import sleep
+from ._compute import Computed
 from ._errors import (
     ComputeFailedError,
     CorruptError,
@@ -33,6 +35,7 @@ __all__ = [
     "CachedFunction",
     "CachedMethod",
     "ComputeFailedError",
+    "Computed",
     "CorruptError",
     "Decision",
     "DecodeError",
@@ -60,4 +63,5 @@ __all__ = [
     "UnavailableError",
     "lock",
     "setting",
+    "sleep",
 ]

@@ -9,15 +9,15 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, cast, overload
 
 from . import _host
-from ._arguments import Duration, integer, millis, optional_millis, text, texts
+from ._arguments import FOREVER, Duration, integer, millis, optional_millis, text, texts
 from ._cached import Decorator, Options, decorate
-from ._compute import Lookup
+from ._compute import Computed, Lookup
 from ._errors import InvalidError
 from ._host import call, unwrap
 from ._lock import Guard, MultiGuard
 from ._types import item_type, return_type
 from ._update import Update
-from ._values import MISSING, decode, encode_content, encode_given
+from ._values import MISSING, Missing, decode, encode_content, encode_given
 
 T = TypeVar("T")
 D = TypeVar("D")
@@ -37,10 +37,11 @@ class Herd:
 class Cache:
     """A named cache with its own entries. It is opened by its first call, so it can be a global variable.
 
-    Without `expire`, `herd` and stages it has the platform's options; any of them replaces all of those. A stage is the name under which it
-    is registered, or `"none"`. Each `version` has its own entries. After a failed computation, nobody tries again for the time `failures`,
-    which replaces the platform's settings for failures. With `plain`, every value is stored in the form that all languages share, and comes back
-    as after a `set`, on a miss too.
+    Without `expire`, `herd` and stages it has the platform's options; any of them replaces all of those. With `inherit`, each replaces only
+    itself, and `None` turns `expire` or `herd` off. A stage is the name under which it is registered, or `"none"`.
+
+    Each `version` has its own entries. After a failed computation, nobody tries again for the time `failures`, which replaces the platform's
+    settings for failures. With `plain`, every value is stored in the form that all languages share, and comes back as after a `set`, on a miss too.
 
     In the methods, `content` is the data from which a value is computed: the same key with different content is a different entry. `type` is
     what a value is checked against and converted to.
@@ -50,18 +51,24 @@ class Cache:
         self,
         name: str,
         *,
-        expire: Duration | None = None,
-        herd: Herd | None = None,
+        expire: Duration | Missing | None = MISSING,
+        herd: Herd | Missing | None = MISSING,
         identity: str | None = None,
         serializer: str | None = None,
         compressor: str | None = None,
         version: str | int | None = None,
         failures: Duration | None = None,
         plain: bool = False,
+        inherit: bool = False,
     ) -> None:
         self.name = text(name, "name")
-        self._expire = optional_millis(expire)
-        self._herd = None if herd is None else (millis(herd.herd_timeout), millis(herd.extend_timeout))
+        if not inherit:
+            expire, herd = None if expire is MISSING else expire, None if herd is MISSING else herd
+            if all(option is None for option in (expire, herd, identity, serializer, compressor)):
+                expire = herd = MISSING
+        # `MISSING` is the platform's option, and `None` is off.
+        self._expire = expire if expire is MISSING else optional_millis(expire)
+        self._herd = herd if herd is None or herd is MISSING else (millis(herd.herd_timeout), millis(herd.extend_timeout))
         self._stages = [None if stage is None else text(stage, "stage") for stage in (identity, serializer, compressor)]
         self._version = None if version is None else text(str(version), "version")
         self._failures = None if failures is None else max(millis(failures), 1)
@@ -71,24 +78,52 @@ class Cache:
     def __repr__(self) -> str:
         return f"Cache({self.name!r})"
 
+    @overload
+    def get_or_compute(
+        self,
+        key: str,
+        compute: Callable[[], Computed[T]],
+        *,
+        expire: Duration | Callable[[T], Duration | None] | None = ...,
+        tags: Iterable[str] = ...,
+        content: object = ...,
+        type: object = ...,
+        wait: Duration | None = ...,
+    ) -> T: ...
+    @overload
     def get_or_compute(
         self,
         key: str,
         compute: Callable[[], T],
         *,
-        expire: Duration | Callable[[T], Duration | None] | None = None,
+        expire: Duration | Callable[[T], Duration | None] | None = ...,
+        tags: Iterable[str] = ...,
+        content: object = ...,
+        type: object = ...,
+        wait: Duration | None = ...,
+    ) -> T: ...
+    def get_or_compute(
+        self,
+        key: str,
+        compute: Callable[[], Any],
+        *,
+        expire: Duration | Callable[[Any], Duration | None] | None = None,
         tags: Iterable[str] = (),
         content: object = MISSING,
         type: object = MISSING,
-    ) -> T:
+        wait: Duration | None = None,
+    ) -> Any:
         """The value of an entry. If there is none, one caller among all processes computes it, and the others wait or get the stale value.
 
         `type` is by default the return annotation of `compute`. `expire` can be a function of the value. An exception of `compute` reaches
         this caller, and the next one tries; `ComputeFailedError` has the text of another's. An entry that cannot be read is replaced. While
         the store is unavailable, or if the value cannot be stored, the value is computed and returned all the same.
+
+        `compute` can return `Computed`, to choose the expiry and add tags. After `wait`, a caller that waits for another gets
+        `NotAcquiredError`. With `wait`, an outage is an `UnavailableError`.
         """
         wanted = return_type(compute) if type is MISSING else type
-        return cast(T, self._lookup(encode_content(content), tags, wanted, expire).run([text(key, "key")], lambda _: [compute()])[0])
+        return self._lookup(encode_content(content), tags, wanted, expire, wait).run_one(text(key, "key"), compute)
 
     # A dictionary is an iterable too, but of its keys. So it comes first.
     @overload
@@ -101,6 +136,7 @@ class Cache:
         tags: Iterable[str] = ...,
         content: object = ...,
         type: object = ...,
+        wait: Duration | None = ...,
     ) -> list[T]: ...
     @overload
     def get_or_compute_many(
@@ -112,6 +148,7 @@ class Cache:
         tags: Iterable[str] = ...,
         content: object = ...,
         type: object = ...,
+        wait: Duration | None = ...,
     ) -> list[T]: ...
     def get_or_compute_many(
         self,
@@ -122,6 +159,7 @@ class Cache:
         tags: Iterable[str] = (),
         content: object = MISSING,
         type: object = MISSING,
+        wait: Duration | None = None,
     ) -> list[Any]:
         """`get_or_compute` for many entries, in the order of the keys. `type` is that of one value.
 
@@ -131,7 +169,7 @@ class Cache:
         if callable(expire):
             raise InvalidError("the values of a batch have one expiry: give seconds or a timedelta")
         wanted = item_type(return_type(compute)) if type is MISSING else type
-        return self._lookup(encode_content(content), tags, wanted, expire).run(texts(keys, "key"), compute)
+        return self._lookup(encode_content(content), tags, wanted, expire, wait).run(texts(keys, "key"), compute)
 
     def cached(
         self,
@@ -141,6 +179,7 @@ class Cache:
         tags: Iterable[str] = (),
         ignore: Iterable[str] = (),
         type: object = MISSING,
+        wait: Duration | None = None,
     ) -> Decorator:
         """A decorator that calls a function through `get_or_compute`.
 
@@ -148,7 +187,7 @@ class Cache:
         the function's module and name, and the variables that it captures count too, unless they are in `ignore`. `key` and `tags` can name
         parameters, as in `"user:{id}"`.
         """
-        options = Options(expire, None if key is None else text(key, "key"), texts(tags, "tag"), texts(ignore, "parameter"), type)
+        options = Options(expire, None if key is None else text(key, "key"), texts(tags, "tag"), texts(ignore, "parameter"), type, wait)
         return cast(Decorator, lambda function: decorate(self, function, options))
 
     @overload
@@ -191,7 +230,7 @@ class Cache:
         *,
         type: type[T],
         guard: Guard | MultiGuard | None = ...,
-        expire: Duration | None = ...,
+        expire: Duration | Callable[[Any], Duration | None] | None = ...,
         tags: Iterable[str] = ...,
         content: object = ...,
         allow_none: bool = ...,
@@ -206,7 +245,7 @@ class Cache:
         *,
         type: type[T],
         guard: Guard | MultiGuard | None = ...,
-        expire: Duration | None = ...,
+        expire: Duration | Callable[[Any], Duration | None] | None = ...,
         tags: Iterable[str] = ...,
         content: object = ...,
         allow_none: bool = ...,
@@ -221,7 +260,7 @@ class Cache:
         *,
         type: object = ...,
         guard: Guard | MultiGuard | None = ...,
-        expire: Duration | None = ...,
+        expire: Duration | Callable[[Any], Duration | None] | None = ...,
         tags: Iterable[str] = ...,
         content: object = ...,
         allow_none: bool = ...,
@@ -235,7 +274,7 @@ class Cache:
         *,
         type: object = Any,
         guard: Guard | MultiGuard | None = None,
-        expire: Duration | None = None,
+        expire: Duration | Callable[[Any], Duration | None] | None = None,
         tags: Iterable[str] = (),
         content: object = MISSING,
         allow_none: bool = False,
@@ -251,8 +290,11 @@ class Cache:
         of what has not changed. With `replace`, it keeps nothing of the old value.
 
         With `guard`, a holder that has lost its lock gets `NotHeldError`. The entry keeps its expiry and tags, unless the call has its own.
+        `expire` can be a function of the new value, which returns `None` to keep the expiry.
         """
-        return cast(R, self._update("update", key, expire, tags, content).run(function, default, type, guard, allow_none=allow_none, replace=replace))
+        update = self._update("update", key, None if callable(expire) else expire, tags, content)
+        update.expiry_of = expire if callable(expire) else None
+        return cast(R, update.run(function, default, type, guard, allow_none=allow_none, replace=replace))
 
     def increment(self, key: str, by: int = 1, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> int:
         """Adds to a counter, and returns the sum. A missing counter begins at 0, and only then gets `expire`.
@@ -305,8 +347,9 @@ class Cache:
         """Lives as long as this object: a `set` answers the claim of a `get` only through the same handle. It does not prevent reuse."""
         wit, types = _host.cache, _host.types
         expire, herd = types.Expiry_Default(), wit.Herd_Default()
-        if any(option is not None for option in (self._expire, self._herd, *self._stages)):
+        if self._expire is not MISSING:
             expire = types.Expiry_Never() if self._expire is None else types.Expiry_After(self._expire)
+        if self._herd is not MISSING:
             herd = wit.Herd_Off() if self._herd is None else wit.Herd_On(wit.HerdTimeouts(*self._herd))
         return call(wit.Cache.open, self.name, wit.Options(self._version, expire, herd, *map(_stage, self._stages), extension=None))
 
@@ -319,9 +362,15 @@ class Cache:
         return Update(self._handle, self.name, text(key, "key"), _entry_options(encode_content(content)), options, self._plain)
 
     def _lookup(
-        self, content: bytes | None, tags: Iterable[str], wanted: object, expire: Duration | Callable[[Any], Duration | None] | None
+        self,
+        content: bytes | None,
+        tags: Iterable[str],
+        wanted: object,
+        expire: Duration | Callable[[Any], Duration | None] | None,
+        wait: Duration | None,
     ) -> Lookup:
-        return Lookup(self._handle, self.name, self._namespace, content, texts(tags, "tag"), wanted, expire, self._failures, self._plain)
+        known, time = texts(tags, "tag"), FOREVER if wait is None else millis(wait)
+        return Lookup(self._handle, self.name, self._namespace, content, known, wanted, expire, self._failures, self._plain, time)
 
 
 def _stage(name: str | None) -> Any:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
 
 from ._arguments import Duration, text
+from ._compute import Computed
 from ._contents import describe
 from ._errors import EncodeError, InvalidError
 from ._keys import Mark, NoKey, captured_names, encode_described, function_name, holder
@@ -57,9 +58,15 @@ class _ClassMethod(Protocol[P, T_co]):
 
 class Decorator(Protocol):
     @overload
+    def __call__(self, function: _Method[P, Computed[T]], /) -> CachedMethod[P, T]: ...
+    @overload
     def __call__(self, function: _Method[P, T], /) -> CachedMethod[P, T]: ...
     @overload
+    def __call__(self, function: _ClassMethod[P, Computed[T]], /) -> CachedFunction[P, T]: ...
+    @overload
     def __call__(self, function: _ClassMethod[P, T], /) -> CachedFunction[P, T]: ...
+    @overload
+    def __call__(self, function: Callable[P, Computed[T]], /) -> CachedFunction[P, T]: ...
     @overload
     def __call__(self, function: Callable[P, T], /) -> CachedFunction[P, T]: ...
 
@@ -73,6 +80,7 @@ class Options:
     tags: list[str]
     ignored: list[str]
     wanted: object
+    wait: Duration | None
 
 
 def decorate(cache: Cache, function: Any, options: Options) -> Any:
@@ -103,9 +111,11 @@ class _Entries:
     def call(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         given = self._bind(args, kwargs)
         if (content := self._content(given)) is None:
-            return self.function(*args, **kwargs)
-        lookup = self._cache._lookup(content, [self._fill(tag, given) for tag in self._options.tags], self._wanted, self._options.expire)
-        return lookup.run([self._key(given)], lambda _: [self.function(*args, **kwargs)])[0]
+            result = self.function(*args, **kwargs)
+            return result.value if isinstance(result, Computed) else result
+        tags = [self._fill(tag, given) for tag in self._options.tags]
+        lookup = self._cache._lookup(content, tags, self._wanted, self._options.expire, self._options.wait)
+        return lookup.run_one(self._key(given), lambda: self.function(*args, **kwargs))
 
     def delete(self, /, *args: Any, **kwargs: Any) -> bool:
         """Deletes the entry for these arguments. Returns false if there was none."""

@@ -6,15 +6,19 @@ import zlib
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from types import UnionType
+from typing import Any, Generic, TypeVar, Union, get_args, get_origin
 
 from . import _host
-from ._arguments import FOREVER, Duration, describe, optional_millis
+from ._arguments import FOREVER, Duration, describe, optional_millis, texts
 from ._bindings import drop
-from ._errors import ComputeFailedError, CorruptError, DecodeError, Error, InvalidError, UnavailableError
+from ._clock import now
+from ._errors import ComputeFailedError, CorruptError, DecodeError, Error, InvalidError, NotAcquiredError, UnavailableError
 from ._fill import fill, warn_once
 from ._host import call, wait_for
 from ._values import decode
+
+T_co = TypeVar("T_co", covariant=True)
 
 # How much of an error's text is stored, in bytes. The host would refuse a text that is too long for a call.
 MAX_TEXT = 1024
@@ -24,6 +28,26 @@ MAX_LOOKUPS = 3
 
 # The entries that are being computed. A guest has one thread, so every call meanwhile comes from within their computations.
 _computing: set[tuple[object, bytes | None, str]] = set()
+
+
+@dataclass(frozen=True)
+class Computed(Generic[T_co]):
+    """What a computation returns if it has learned the expiry or the tags of its value. Only the value is stored, and callers get only that."""
+
+    value: T_co
+    expire: Duration | None = None
+    """Replaces the expiry of the call."""
+    tags: Iterable[str] = ()
+    """The entry also has the tags of the call."""
+
+
+def _value_type(wanted: Any) -> Any:
+    """The annotation of a computation, without `Computed`."""
+    if wanted is Computed or get_origin(wanted) is Computed:
+        return next(iter(get_args(wanted)), Any)
+    if get_origin(wanted) in (Union, UnionType) and (members := tuple(map(_value_type, get_args(wanted)))) != get_args(wanted):
+        return Union[members]  # noqa: UP007 - the members are known only now
+    return wanted
 
 
 def _in_order(keys: list[str], computed: Iterable[Any]) -> list[Any]:
@@ -49,14 +73,29 @@ class Lookup:
     expire: Duration | Callable[[Any], Duration | None] | None
     failures: int | None
     plain: bool
+    wait: int
 
+    _deadline: int = 0
+    # What the computation of a single value has chosen.
+    _chosen: Computed[object] = Computed(None)
     _values: dict[str, Any] = field(default_factory=dict)
     _vacancies: dict[str, Any] = field(default_factory=dict)
     _unreadable: dict[str, DecodeError] = field(default_factory=dict)
     _failed: dict[str, str] = field(default_factory=dict)
 
+    def run_one(self, key: str, compute: Callable[[], Any]) -> Any:
+        def compute_batch(_: list[str]) -> list[Any]:
+            result = compute()
+            self._chosen = result if isinstance(result, Computed) else Computed(result)
+            return [self._chosen.value]
+
+        self.wanted = _value_type(self.wanted)
+        return self.run([key], compute_batch)[0]
+
     def run(self, keys: list[str], compute: Callable[[list[str]], Iterable[Any]]) -> list[Any]:
         unknown = list(dict.fromkeys(keys))
+        if self.wait != FOREVER:
+            self._deadline = now() + self.wait
         while unknown:
             try:
                 self._look(unknown)
@@ -66,12 +105,20 @@ class Lookup:
                 # A value of another type that could not be replaced is computed without a vacancy.
                 if missing := [key for key in unknown if key in self._vacancies or key in self._unreadable]:
                     self._compute(missing, compute)
+                elif self._time_left() == 0 and not any(key in self._values for key in unknown):
+                    raise NotAcquiredError(
+                        f'somebody else is still computing the entry "{unknown[0]}" of the cache "{self.name}" after {self.wait} ms: '
+                        "try again, or wait longer"
+                    )
             finally:
                 # Before the next lookup can wait: callers whose keys overlap would deadlock otherwise.
                 while self._vacancies:
                     drop(self._vacancies.popitem()[1])
             unknown = [key for key in unknown if key not in self._values]
         return [self._values[key] for key in keys]
+
+    def _time_left(self) -> int:
+        return FOREVER if self.wait == FOREVER else max(self._deadline - now(), 0)
 
     def _entry(self, key: str) -> tuple[object, bytes | None, str]:
         return (self.namespace, self.content, key)
@@ -98,7 +145,7 @@ class Lookup:
         for _ in range(MAX_LOOKUPS):
             mismatches, self._unreadable = self._unreadable, {}
             try:
-                outcomes = self._ask(keys, wait, checksums)
+                outcomes = self._ask(keys, min(wait, self._time_left()), checksums)
             except Error as error:
                 if wait != given_wait:
                     # The next round asks with the full wait, which decides whether a value is computed without the store.
@@ -148,16 +195,23 @@ class Lookup:
             raise InvalidError(
                 f"the computation got {len(keys)} keys and returned {len(values)} values: return one value for each key, in their order"
             )
+        if any(isinstance(value, Computed) for value in values):
+            raise InvalidError("the values of a batch have one expiry and the same tags: give them to the call, and return no `Computed`")
         claimed = [(self._vacancies.get(key), value) for key, value in zip(keys, values)]
-        self._values.update(zip(keys, fill(self.handle, self.name, claimed, self.wanted, self._expiry_of(values[0]), plain=self.plain)))
+        options = _host.cache.FillOptions(*self._expiry_and_tags(values[0]), extension=None)
+        self._values.update(zip(keys, fill(self.handle, self.name, claimed, self.wanted, options, plain=self.plain)))
 
-    def _expiry_of(self, value: object) -> int | None:
-        """An unusable one becomes 0. The host refuses that, but counts the value and gives it to those who wait in its process."""
+    def _expiry_and_tags(self, value: object) -> tuple[int | None, list[str]]:
+        """If one is unusable, the expiry is 0. The host refuses that, but counts the value and gives it to those who wait in its process."""
+        rule = "`expire` has to give a positive time"
         try:
-            return optional_millis(self.expire(value) if callable(self.expire) else self.expire)
+            given = self.expire if self._chosen.expire is None else self._chosen.expire
+            expire = optional_millis(given(value) if callable(given) else given)
+            rule = "`tags` has to be a list of texts"
+            return expire, texts(self._chosen.tags, "tag")
         except Exception as why:  # noqa: BLE001 - the function can fail in any way on a value without a lifetime
-            warn_once(self.name, "is not stored", f"`expire` has to give a positive time ({type(why).__name__}: {why})")
-            return 0
+            warn_once(self.name, "is not stored", f"{rule} ({type(why).__name__}: {why})")
+            return 0, []
 
     def _report_failure(self, key: str, why: str) -> None:
         """Takes the old value if the platform serves it in place of the error."""

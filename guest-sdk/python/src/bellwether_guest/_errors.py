@@ -37,7 +37,7 @@ class NotHeldError(Error):
 
 
 class NotAcquiredError(Error):
-    """Somebody else still held the lock when the wait ended."""
+    """Somebody else still held the lock, or was still computing the value, when the wait ended."""
 
 
 class StageError(Error):

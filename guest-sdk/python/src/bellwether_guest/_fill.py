@@ -51,7 +51,7 @@ class _Computed:
         return plain is not None
 
 
-def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, expire: int | None, *, plain: bool) -> list[Any]:
+def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, options: Any, *, plain: bool) -> list[Any]:
     """Each value comes after its vacancy, or after `None`. Returns the values as later hits will, also those that cannot be stored."""
     batch = [_Computed(vacancy, wanted, value) for vacancy, value in values]
     for computed in batch:
@@ -59,9 +59,9 @@ def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, ex
             computed.encode(handle, plain)
         except (EncodeError, DecodeError) as why:
             warnings.warn(f'a computed value of the cache "{cache}" is not stored: {why}', RuntimeWarning)
-    _send([computed for computed in batch if computed.vacancy is not None], expire)
+    _send([computed for computed in batch if computed.vacancy is not None], options)
     # The host does not know what a serializer of the platform's own can store, and 0.2.1 tells nothing of any.
-    _send([computed for computed in batch if is_refusal(computed.error) and is_exact(computed.data) and computed.simplify()], expire)
+    _send([computed for computed in batch if is_refusal(computed.error) and is_exact(computed.data) and computed.simplify()], options)
     return [_result(cache, computed) for computed in batch]
 
 
@@ -73,10 +73,9 @@ def may_take_any(handle: Any) -> bool:
     return handle.value_form() is _host.cache.ValueForm.ANY
 
 
-def _send(batch: list[_Computed], expire: int | None) -> None:
+def _send(batch: list[_Computed], options: Any) -> None:
     if not batch:
         return
-    options = _host.cache.FillOptions(expire=expire, tags=[], extension=None)
     try:
         results = call(_host.cache.Vacancy.fill, [(computed.vacancy, computed.data) for computed in batch], options)
     except Error as error:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _host
+from ._arguments import Duration, optional_millis
 from ._attempt import Attempt
 from ._bindings import drop
 from ._errors import Error, InvalidError
@@ -28,6 +29,8 @@ class Update:
     entry_options: Any
     commit_options: Any
     plain: bool
+    # Gives each new value its expiry, in place of that of `commit_options`.
+    expiry_of: Callable[[Any], Duration | None] | None = None
 
     def run(
         self, function: Callable[[Any], Any], default: object, wanted: object, guard: Guard | MultiGuard | None, *, allow_none: bool, replace: bool
@@ -46,6 +49,9 @@ class Update:
             if not is_resent:
                 attempt = Attempt(function, stored, default, wanted, plain=self.plain, replace=replace)
             change = self._change(attempt, allow_none, may_be_exact)
+            if self.expiry_of is not None:
+                expire = optional_millis(self.expiry_of(attempt.result)) if isinstance(change, _host.cache.Change_Set) else None
+                self.commit_options = _host.cache.CommitOptions(expire, self.commit_options.tags, extension=None)
             if guard is not None:
                 _check_held(guard)
             has_sent_exact = isinstance(change, _host.cache.Change_Set) and is_exact(change.value)
@@ -111,7 +117,9 @@ class Update:
         stored, revision = call(self.handle.revise, self.key, self.entry_options)
         try:
             while True:
-                outcome = call(revision.commit, decide(stored), self.commit_options)
+                # Before the options are read, because it can change them.
+                change = decide(stored)
+                outcome = call(revision.commit, change, self.commit_options)
                 if not isinstance(outcome, _host.cache.CommitOutcome_Conflict):
                     return stored is not None, outcome
                 stored = outcome.value

@@ -71,10 +71,14 @@ class Cache(_Resource):
     @classmethod
     def open(cls, name: str, options: wit.CacheOptions) -> Cache:
         given = None
-        # The SDK leaves either all options to the platform, or neither the expiry nor the herd protection.
-        if not isinstance(options.expire, wit.Expiry_Default):
+        inherited = [isinstance(options.expire, wit.Expiry_Default), isinstance(options.herd, wit.Herd_Default)]
+        own_stages = (options.identity, options.serializer, options.compressor)
+        # This version leaves either all options to the platform, or neither the expiry nor the herd protection.
+        if not all(inherited) or not all(isinstance(stage, wit.Stage_Default) for stage in own_stages):
+            if any(inherited):
+                raise InvalidError("`inherit` needs contract 1.0.0: name both `expire` and `herd`, or include `bellwether:sync/imports@1.2.0`")
             herd = _cache.Herd(*options.herd.value) if isinstance(options.herd, wit.Herd_On) else None
-            stages = [_same_case(stage, _cache) for stage in (options.identity, options.serializer, options.compressor)]
+            stages = [_same_case(stage, _cache) for stage in own_stages]
             given = _cache.Options(herd, wit.time_of(options.expire), *stages)
         if options.version is None:
             return cls(_call(_cache.Cache.open, name, given))
@@ -105,6 +109,10 @@ class Cache(_Resource):
 class Vacancy(_Resource):
     @staticmethod
     def fill(values: list[tuple[Vacancy, bytes]], options: wit.FillOptions) -> list[object]:
+        if options.tags:
+            # Only the function for one value takes tags, and only a single value has some.
+            [(vacancy, value)] = values
+            return [_call(vacancy._handle.fill_tagged, value, options.expire, options.tags)]
         results = _call(_cache.Vacancy.fill_many, [(vacancy._handle, value) for vacancy, value in values], options.expire)
         return [_error(result.value) if isinstance(result, Err) else result for result in results]
 

@@ -1,6 +1,7 @@
 """The component of `test_host.py`. As a program it runs the case that its argument names. As a handler it serves `application`."""
 
 import json
+import math
 import os
 import sys
 import time
@@ -64,6 +65,18 @@ def stale_value_replaces_an_error(world):
     fails(OSError, stale.get_or_compute_many, ["d", "new"], broken)
 
 
+def cache_inherits_the_other_options(_):
+    def ttl(**options):
+        own = Cache("inheriting", **options)
+        own.set("a", 1)
+        return own.ttl("a")
+
+    assert ttl(serializer="json") == math.inf
+    for options, seconds in [({"serializer": "json"}, 1100), ({"expire": 200}, 300), ({"herd": None}, 1000)]:
+        assert seconds - 30 < ttl(inherit=True, **options) <= seconds
+    assert ttl(inherit=True, expire=None, herd=None) == math.inf
+
+
 def damaged_entry_is_not_updated(_):
     cache.set("a", 1)
     ask("damage")
@@ -77,6 +90,12 @@ def earlier_world_refuses_only_the_calls_of_1_1(_):
     for function, *arguments in ((cache.update, never), (cache.increment,), (cache.touch,), (cache.set_if_absent, 2), (limiter.take,)):
         assert "imports@1.2.0" in fails(InvalidError, function, "a", *arguments)
     assert cache.get("a") == 1
+
+
+def world_of_0_2_inherits_all_options_or_none(_):
+    for options in ({"serializer": "json"}, {"expire": 1}, {"herd": None}):
+        assert "`inherit` needs" in fails(InvalidError, Cache("a", inherit=True, **options).get, "a")
+    assert Cache("a", inherit=True).get("a") is Cache("a", inherit=True, expire=1, herd=None).get("a") is None
 
 
 def world_of_1_1_refuses_only_the_calls_of_1_2(_):

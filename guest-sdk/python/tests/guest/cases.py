@@ -17,6 +17,7 @@ from uuid import UUID
 from bellwether_guest import (
     MISSING,
     Cache,
+    Computed,
     ComputeFailedError,
     DecodeError,
     DeniedError,
@@ -616,3 +617,50 @@ def several_locks_are_taken_together_or_not_at_all(_):
     with both.acquire() as guard:
         assert guard.held() and door.is_locked() and Lock("window").is_locked()
     assert not door.is_locked()
+
+
+@case
+def wait_for_another_computation_is_bounded(world):
+    # It has the same entries, but the SDK takes it for another caller.
+    other = Cache("cases", version="")
+
+    def compute():
+        assert "still computing" in fails(NotAcquiredError, other.get_or_compute, "a", never, wait=0.05)
+        fails(NotAcquiredError, other.get_or_compute_many, ["a", "b"], lambda keys: keys, wait=0)
+        return 1
+
+    assert cache.get_or_compute("a", compute, wait=0) == other.get_or_compute("a", never, wait=0) == 1
+    assert cache.get("b") == "b"
+    fails(InvalidError, cache.get_or_compute, "a", never, wait=-1)
+    with world.outage():
+        fails(UnavailableError, cache.cached(key="c", wait=0.05)(lambda: 1))
+
+
+@case
+def computation_chooses_the_expiry_and_adds_tags(_):
+    @cache.cached(key="order:{id}", tags=["order:{id}"], expire=1000)
+    def item(id) -> Computed[Item] | None:
+        return Computed(Item("pen"), expire=100, tags=["item:pen"]) if id else None
+
+    for tag in ("order:7", "item:pen"):
+        assert item(7) == item(7) == Item("pen") and 90 < cache.ttl("order:7", content={"id": 7}) <= 100
+        cache.invalidate_tag(tag)
+        assert not item.delete(7)
+    assert item(0) is None and item.delete(0)
+    assert cache.get_or_compute("a", lambda: Computed("text"), expire=lambda value: 25 * len(value)) == cache.get("a") == "text"
+    assert 90 < cache.ttl("a") <= 100
+    assert "one expiry" in fails(InvalidError, cache.get_or_compute_many, ["b"], lambda _: [Computed(1)])
+
+
+@case
+def value_is_not_stored_without_its_tags(_):
+    def outdated():
+        cache.invalidate_tag("late")
+        return Computed(1, tags=["late"])
+
+    assert cache.get_or_compute("a", outdated) == 1 and not cache.exists("a")
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        for tags in ("text", [7], [""]):
+            assert cache.get_or_compute("a", lambda tags=tags: Computed(1, tags=tags)) == 1 and not cache.exists("a")
+    assert ["`tags`" in str(warning.message) for warning in caught] == [True]

@@ -26,6 +26,7 @@ from bellwether_guest import (
     StageError,
     UnavailableError,
     lock,
+    sleep,
 )
 
 UPDATE_CASES = {}
@@ -281,3 +282,24 @@ def update_of_a_stale_value_discards_its_only_refresh(world):
     world.pause(0.1)
     assert (stale.get_or_compute("a", refresh, expire=60), stale.increment("a")) == (10, 4)
     assert (stale.get("b"), stale.increment("b"), stale.get("b")) == (None, 2, 2)
+
+
+@case
+def update_takes_its_expiry_from_its_result(_):
+    assert cache.update("a", lambda _: 100, expire=lambda seconds: seconds) == 100 and 90 < cache.ttl("a") <= 100
+    assert cache.update("a", lambda _: 7, expire=lambda _: None) == 7 and 90 < cache.ttl("a") <= 100
+    fails(OSError, cache.update, "a", lambda _: 8, expire=broken)
+    for unusable in (0, -1, "1"):
+        fails(InvalidError, cache.update, "a", lambda _: 8, expire=lambda _, time=unusable: time)
+    assert cache.update("a", lambda _: KEEP, expire=never) is KEEP and cache.get("a") == 7
+    assert cache.update("a", lambda _: DELETE, expire=never) is DELETE
+
+
+@case
+def sleep_outlasts_the_refusal_of_a_limiter(_):
+    quick = RateLimiter("cases", Rate(1, period=0.2))
+    assert quick.take("a")
+    sleep(quick.take("a").retry_after)
+    assert quick.take("a")
+    for unusable in (-1, math.inf):
+        fails(InvalidError, sleep, unusable)

@@ -5,7 +5,7 @@ The resources have the functions of the bindings, raise this package's errors, a
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from fractions import Fraction
 from typing import NamedTuple
 
@@ -46,6 +46,8 @@ class Claim:
 
     tags: list[str]
     is_voided: bool = False
+    # The tags that were invalidated during the computation, which can still choose one of them.
+    invalidated: set[str] = field(default_factory=set)
 
 
 @dataclass(eq=False)

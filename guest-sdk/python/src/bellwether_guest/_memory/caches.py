@@ -59,8 +59,10 @@ class Cache(Resource):
         # The store does not know this claim, so the value is computed and not stored.
         unstored = wit.Outcome_Vacant(Vacancy(self, Address(self.name, "", "", None), Claim([])))
         outcomes = [self._look(address, options.tags, options.unreadable) if address and store.is_available else unstored for address in addresses]
-        if is_endless and all(isinstance(outcome, wit.Outcome_Busy) for outcome in outcomes):
-            raise RuntimeError(f"the test would wait for ever: it is computing {keys[0]!r} itself")
+        if all(isinstance(outcome, wit.Outcome_Busy) for outcome in outcomes):
+            if is_endless:
+                raise RuntimeError(f"the test would wait for ever: it is computing {keys[0]!r} itself")
+            store.advance(wit.time_of(options.wait) or 0)
         return outcomes
 
     def set(self, entries: list[tuple[str, bytes]], options: wit.SetOptions) -> None:
@@ -93,6 +95,9 @@ class Cache(Resource):
     def invalidate_tag(self, tag: str) -> bool:
         check_tags([tag])
         store.reach()
+        for address, claim in store.claims.items():
+            if address.cache == self.name:
+                claim.invalidated.add(tag)
         tagged = [address for address, entry in store.entries.items() if address.cache == self.name and tag in entry.tags]
         for address in tagged:
             store.entries[address].is_invalidated = True
@@ -219,7 +224,7 @@ class Vacancy(Resource):
 
     @staticmethod
     def fill(values: list[tuple[Vacancy, bytes]], options: wit.FillOptions) -> list[Error | None]:
-        return [vacancy._fill(value, options.expire) for vacancy, value in values]
+        return [vacancy._fill(value, options.expire, [*vacancy.claim.tags, *options.tags]) for vacancy, value in values]
 
     def fail(self, why: str, pause: int | None) -> wit.Failure:
         """As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error."""
@@ -236,14 +241,15 @@ class Vacancy(Resource):
     def __exit__(self, *exception: object) -> None:
         self._give_back()
 
-    def _fill(self, value: bytes, expire: int | None) -> Error | None:
+    def _fill(self, value: bytes, expire: int | None, tags: list[str]) -> Error | None:
         try:
+            check_tags(tags)
             self.cache.check_expiry(expire)
             self.cache.check_value(value)
         except Error as error:
             return error
-        if self._give_back() and store.is_available and not self.claim.is_voided:
-            self.cache.write(self.address, value, expire, self.claim.tags)
+        if self._give_back() and store.is_available and not self.claim.is_voided and self.claim.invalidated.isdisjoint(tags):
+            self.cache.write(self.address, value, expire, tags)
         return None
 
     def _give_back(self) -> bool:
