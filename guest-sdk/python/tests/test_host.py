@@ -176,6 +176,18 @@ def test_case_with_a_setting_of_the_platform(component, redis, tmp_path, case, s
     assert status == 0, errors
 
 
+def test_cache_inherits_the_other_options(new_component, redis, tmp_path):
+    options = 'expire = "1000s"\nherd = { timeout = "100s", extend_timeout = "10s" }'
+    (tmp_path / "config.toml").write_text(f'version = 1\n[guest]\ncaches = ["*"]\n[cache]\n{options}\n')
+    status, errors = run(new_component, redis, "cache_inherits_the_other_options", ["--config", tmp_path / "config.toml"])
+    assert status == 0, errors
+
+
+def test_world_of_0_2_inherits_all_options_or_none(released_component, redis):
+    status, errors = run(released_component, redis, "world_of_0_2_inherits_all_options_or_none")
+    assert status == 0, errors
+
+
 @pytest.mark.parametrize("case", [*UPDATE_CASES, "damaged_entry_is_not_updated"])
 def test_update_case(new_component, redis, case):
     status, errors = run(new_component, redis, case)
@@ -438,3 +450,34 @@ def test_instances_have_their_own_random_numbers(new_component, redis):
 def test_readme_lists_the_tested_differences_from_cpython():
     section = (SDK / "README.md").read_text("utf-8").partition("### Differences from CPython")[2].partition("\n#")[0]
     assert re.findall(r"(?m)^\| (.*?) \|", section)[2:] == [*library.AT_THE_START, *library.DIFFERENT]
+
+
+PLUGIN = """
+import logging
+from bellwether_guest import setting
+{imports}
+logging.basicConfig(level=logging.INFO)
+
+class WitWorld:
+    def greet(self, name):
+        print("printed", end="")
+        logging.info("logged")
+        return {result}
+"""
+
+
+@pytest.mark.parametrize("sends", [False, True])
+def test_plugin_imports_http_only_if_it_sends(tmp_path, upstream, sends):
+    shutil.copytree(ROOT / "cli/templates/wit/plugin", tmp_path / "wit")
+    shutil.copytree(ROOT / "wit/sync", tmp_path / "wit/deps/sync")
+    imports, result = ("from urllib.request import urlopen", "urlopen(setting('URL'), name.encode()).read().decode()") if sends else ("", "name")
+    (tmp_path / "app.py").write_text(PLUGIN.format(imports=imports, result=result))
+    command = [sys.executable, "-I", "-m", "bellwether_guest.build", "--world", "plugin", "--output", "plugin.wasm", "--http-on-demand"]
+    subprocess.run(command, cwd=tmp_path, check=True)
+    # The names of the component's imports have this length before them. Python's own texts do not.
+    name = b"wasi:http/outgoing-handler@0.2.0"
+    assert (bytes([0, len(name)]) + name in (tmp_path / "plugin.wasm").read_bytes()) == sends
+    options = ["--store", "memory:", "--timeout", "60s", "--allow", upstream, "--config-value", f"URL=http://{upstream}/ok"]
+    command = [BELLWETHER, "call", "plugin.wasm", 'greet("Ann")', *options]
+    ended = subprocess.run(command, cwd=tmp_path, env={**os.environ, "no_proxy": "127.0.0.1"}, capture_output=True, text=True, check=False)
+    assert 'ok("Ann")' in ended.stdout and "printed" in ended.stdout + ended.stderr and "INFO:root:logged" in ended.stderr, ended

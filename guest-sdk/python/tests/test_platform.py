@@ -1,5 +1,8 @@
 """Settings and outgoing requests, outside a component."""
 
+from urllib.error import HTTPError, URLError
+from urllib.request import ProxyHandler, Request, build_opener, urlopen
+
 import pytest
 
 from bellwether_guest import InvalidError, UnavailableError, http, setting, testing
@@ -49,3 +52,39 @@ def test_malformed_request_is_refused(wrong):
     testing.answer_requests(lambda _: http.Response(200))
     with pytest.raises(InvalidError):
         http.request(**{"method": "GET", "url": "http://127.0.0.1/"} | wrong)
+
+
+def test_urlopen_is_answered_by_a_test_until_reset(upstream, monkeypatch):
+    def answer(request):
+        seen.append((request.method, request.url, request.header("X-A"), request.body))
+        return http.Response(302, [("Location", "/new")]) if request.url.endswith("/old") else http.Response(200, body=b"answered")
+
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    seen, url = [], f"http://{upstream}/ok"
+    testing.answer_requests(answer)
+    assert urlopen(Request(url, b"sent", {"X-A": "1"})).read() == b"answered"
+    assert build_opener().open(f"https://{upstream}/old").url == f"https://{upstream}/new"
+    assert seen[0] == ("POST", url, "1", b"sent")
+    testing.reset()
+    assert urlopen(url, b"sent").read() == b"sent"
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_answered_urlopen_passes_by_a_proxy(upstream, monkeypatch, scheme):
+    monkeypatch.setenv("no_proxy", "other.test")
+    testing.answer_requests(lambda request: http.Response(200, body=request.url.encode()))
+    url = f"{scheme}://{upstream}/a?b"
+    assert build_opener(ProxyHandler({scheme: f"http://{upstream}"})).open(url).read() == url.encode()
+
+
+def test_answered_urlopen_raises_the_errors_of_urllib(upstream):
+    def fail(_):
+        raise UnavailableError("no answer")
+
+    testing.answer_requests(lambda _: http.Response(429, [("Retry-After", "2")]))
+    with pytest.raises(HTTPError) as caught:
+        urlopen(f"http://{upstream}/", b"")
+    assert (caught.value.code, caught.value.headers["retry-after"]) == (429, "2")
+    testing.answer_requests(fail)
+    with pytest.raises(URLError, match="no answer"):
+        urlopen(f"http://{upstream}/", b"")

@@ -16,7 +16,7 @@ const KEYWORDS: &str = "False None True and as assert async await break class co
 
 const HEAD: &str = r#""""A plugin: it exports the functions of the world in `wit`. Each returns an empty value until you write it.
 
-Locks and caches: `from bellwether_guest import Cache, lock`.
+Locks, caches and settings: `from bellwether_guest import Cache, lock, setting`. `urllib.request.urlopen` sends requests, and `print` logs.
 """"#;
 
 /// A class can use a name before that is defined, and a method called `list` does not hide the type.

@@ -29,5 +29,5 @@ if [ "$wanted" != "$(cat .venv/installed 2>/dev/null)" ] || grep -v '^\./vendor/
     $pip install --quiet --disable-pip-version-check --requirement requirements.txt
     echo "$wanted" >.venv/installed
 fi
-# The component gets the modules, and the folders and files after --data.
-exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm --data static/ templates/
+# The component gets the modules, and the folders and files after --data. It imports wasi:http only if it sends requests.
+exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm --http-on-demand --data static/ templates/

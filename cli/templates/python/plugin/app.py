@@ -1,4 +1,7 @@
-"""A plugin that greets visitors, and gives each a number that stays the same for a day."""
+"""A plugin that greets visitors, and gives each a number that stays the same for a day.
+
+`setting` of the SDK reads a setting, `urllib.request.urlopen` sends a request, and `print` logs.
+"""
 
 from bellwether_guest import Cache, exports, lock
 

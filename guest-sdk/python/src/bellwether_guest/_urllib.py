@@ -1,8 +1,9 @@
-"""Has `urllib.request.urlopen` send its requests through the host, because the Python of a component has no TLS."""
+"""Has `urllib.request.urlopen` send its requests through the host, because the Python of a component has no TLS. A test can answer them."""
 
 from __future__ import annotations
 
 import errno
+import functools
 import io
 import math
 import socket
@@ -32,6 +33,20 @@ def install() -> None:
         urllib.request.install_opener(urllib.request.build_opener(_Handler, urllib.request.ProxyHandler({})))
 
 
+@functools.cache
+def intercept() -> None:
+    """The handlers of every opener send through this method. It changes nothing while a test has no answer."""
+    do_open = urllib.request.AbstractHTTPHandler.do_open
+
+    def open_or_answer(self: Any, http_class: Any, req: Any, **options: Any) -> client.HTTPResponse:
+        if http._answer is None:
+            return do_open(self, http_class, req, **options)
+        # A proxy of the machine that runs the tests means nothing to a component.
+        return _open(urllib.request.Request(req.full_url, req.data, dict(req.header_items()), method=req.get_method()), req.timeout)
+
+    urllib.request.AbstractHTTPHandler.do_open = open_or_answer  # type: ignore[method-assign]
+
+
 def _open_unknown(self: urllib.request.UnknownHandler, req: urllib.request.Request) -> client.HTTPResponse:
     if req.type != "https":
         _refuse_scheme(self, req)
@@ -44,13 +59,17 @@ class _Handler(urllib.request.HTTPHandler):
     def http_open(self, req: Any) -> client.HTTPResponse:
         if req.has_proxy() and req.type == "http":
             return super().http_open(req)
-        try:
-            return _Response(req, _send(req))
-        except Error as error:
-            raise _url_error(error) from error
+        return _open(req, req.timeout)
 
 
-def _send(req: Any) -> http.Response:
+def _open(req: Any, timeout: Any) -> client.HTTPResponse:
+    try:
+        return _Response(req, _send(req, timeout))
+    except Error as error:
+        raise _url_error(error) from error
+
+
+def _send(req: Any, timeout: Any) -> http.Response:
     if req._tunnel_host or req.has_proxy():
         raise InvalidError("a component cannot choose a proxy for HTTPS: set `HTTPS_PROXY` for the host")
     headers = {name.lower(): value.decode("latin-1") if isinstance(value, bytes) else str(value) for name, value in req.header_items()}
@@ -60,7 +79,7 @@ def _send(req: Any) -> http.Response:
     headers.setdefault("accept-encoding", "identity")
     # A signature can cover the path, so only what the host would refuse is encoded.
     target = http._target(req.full_url)._replace(path=quote(req.selector or "/", safe=http._SAFE_IN_PATH + "{}|^\\"))
-    timeout = req.timeout if isinstance(req.timeout, (int, float, type(None))) else socket.getdefaulttimeout() or http._TIMEOUT
+    timeout = timeout if isinstance(timeout, (int, float, type(None))) else socket.getdefaulttimeout() or http._TIMEOUT
     return http._send(http.Request(method, req.full_url, list(headers.items()), body), target, millis(math.inf if timeout is None else timeout))
 
 

@@ -20,11 +20,10 @@ from collections.abc import Iterable
 from importlib import metadata
 from pathlib import Path
 
-import componentize_py  # type: ignore[import-untyped]
-
 from ._project import project_files
-from ._report import PROJECT, with_own_paths
+from ._report import PROJECT
 from ._snapshot.files import pack
+from ._wit import Tool, write_bindings
 
 __all__: list[str] = []
 
@@ -46,9 +45,18 @@ sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle", "{PROJECT
 # A quarter of the memory that a guest has by default.
 _MAX_PROJECT_BYTES = 64 << 20
 
+# The functions of the C library that a world is likely to export, as `bellwether new` lists them. An export of a world itself has its
+# bare name in the linker. `abort` is not here, because a world with that export builds.
+_C_FUNCTIONS = """
+    abs accept access basename bind calloc ceil chdir chmod clock close closedir connect cos crypt dirname div encrypt exit exp
+    finite floor free fstat fsync getcwd getenv getline glob index link listen log lseek lstat malloc mkdir open opendir poll pow
+    printf puts rand random read readdir readlink realloc realpath recv remainder remove rename rewind rmdir round scandir select send
+    setenv shutdown sin sleep socket sqrt stat strlen symlink tan time tolower toupper trunc truncate unlink write
+"""
+
 
 def _imports(files: Iterable[Path]) -> set[str]:
-    """The top-level modules that these files import, also within functions."""
+    """The modules that these files import, also within functions. `from a import b` counts as `a.b`."""
     names = {"bellwether_guest"}
     for file in files:
         try:
@@ -58,11 +66,14 @@ def _imports(files: Iterable[Path]) -> set[str]:
             continue
         for node in nodes:
             if isinstance(node, ast.Import):
-                names.update(alias.name.partition(".")[0] for alias in node.names)
+                names.update(alias.name for alias in node.names)
             elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
-                names.add(node.module.partition(".")[0])
-    # A component has no time zones of a system.
-    return names | {"tzdata"} if "zoneinfo" in names else names
+                names.update(f"{node.module}.{alias.name}" for alias in node.names)
+    return names
+
+
+def _sends(imports: set[str]) -> bool:
+    return any(f"{name}.".startswith(("urllib.request.", "bellwether_guest.http.")) for name in imports)
 
 
 def _package_files(site: Path, imports: set[str]) -> list[Path]:
@@ -71,6 +82,9 @@ def _package_files(site: Path, imports: set[str]) -> list[Path]:
     def normalized(requirement: str) -> str:
         return re.sub(r"[-_.]+", "-", re.split(r"[^\w.-]", requirement)[0]).lower()
 
+    imports = {name.partition(".")[0] for name in imports}
+    # A component has no time zones of a system.
+    imports |= {"tzdata"} if "zoneinfo" in imports else set()
     installed = {normalized(package.name): package for package in metadata.distributions(path=[str(site)])}
     files = {name: [row[0] for row in csv.reader((package.read_text("RECORD") or "").splitlines()) if row] for name, package in installed.items()}
     needed = [name for name in installed if any(re.split(r"[/.]", file)[0] in imports for file in files[name])]
@@ -81,15 +95,15 @@ def _package_files(site: Path, imports: set[str]) -> list[Path]:
     return [site / file for name in needed for file in files[name] if not file.startswith("..") and not file.endswith(useless)]
 
 
-def _write_entry(data: list[str] | None) -> None:
-    project, site = project_files(Path(), data), Path(sysconfig.get_path("purelib"))
+def _write_entry(project: list[Path], imports: set[str]) -> None:
+    site = Path(sysconfig.get_path("purelib"))
     (_BUILD / "packed.txt").write_bytes(b"".join(bytes(file) + b"\n" for file in project))
     print(f"{_BUILD / 'packed.txt'} lists each file of the project that the component has", file=sys.stderr)
     if sum(file.stat().st_size for file in project) > _MAX_PROJECT_BYTES:
         largest = max(project, key=lambda file: file.stat().st_size)
         sys.exit(f"the project's files have over {_MAX_PROJECT_BYTES >> 20} MiB, and {largest} is the largest: name some in .componentignore")
     files = {f"{PROJECT}/{file.as_posix()}": pack(str(file)) for file in project}
-    for file in _package_files(site, _imports(project)):
+    for file in _package_files(site, imports):
         if file.is_file():
             files[f"{_PACKAGES}/{file.relative_to(site).as_posix()}"] = pack(str(file))
     (_BUILD / "entry").mkdir(parents=True, exist_ok=True)
@@ -99,18 +113,21 @@ def _write_entry(data: list[str] | None) -> None:
     shutil.rmtree(_BUILD / f"pycache{PROJECT}", ignore_errors=True)
 
 
-def _run_tool(world: str, *arguments: str) -> None:
-    """In this process, so that a signal ends all of the build, and an error of `app.py` comes without the tool's own stack."""
-    sys.argv = ["componentize-py", "--quiet", "--wit-path", "wit", "--world", world, *arguments]
-    # The first variable tells componentize-py where the packages are.
-    os.environ.update(VIRTUAL_ENV=sys.prefix, RUST_LIB_BACKTRACE="0")
-    # Python would handle Ctrl-C only after the tool has ended.
-    signal.signal(signal.SIGINT, signal.SIG_DFL)
+def _componentize(tool: Tool, output: Path) -> None:
+    """The linker panics if two functions have one name, and names neither."""
+    bindings = (_BUILD / "bindings/wit_world/__init__.py").read_text("utf-8")
+    # The names of asynchronous exports have a prefix, and the C library has none with a hyphen.
+    exports = re.findall(r"@abstractmethod\n +def ([a-z0-9]+)\(", bindings)
+    problem = "collides with a function of the C library: move it into an interface, give it another name, or choose TypeScript"
+    for name in exports:
+        if name in _C_FUNCTIONS.split():
+            sys.exit(f"the export `{name}` {problem}")
     try:
-        componentize_py.script()
-    except AssertionError as error:
-        # The interpreter's own frames after a trap would bury the lines of the project.
-        sys.exit(re.sub(r"(?m)^ *\d+: +0x.*\n", "", with_own_paths(str(error))))
+        tool.run("componentize", "bellwether_entry", "-p", ".", "-p", str(_BUILD / "entry"), "--output", str(output))
+    except BaseException as error:
+        if exports and type(error).__name__ == "PanicException" and "duplicate items" in str(error):
+            sys.exit(f"{'one of the exports' if exports[1:] else 'the export'} `{'`, `'.join(exports)}` {problem}")
+        raise
 
 
 def _main() -> None:
@@ -118,13 +135,19 @@ def _main() -> None:
     parser.add_argument("--world", required=True, help="the component's world in wit/")
     parser.add_argument("--output", required=True, type=Path, help="the file to write; it stays as it is if the build fails")
     parser.add_argument("--data", nargs="*", action="extend", help="what to pack beside modules, as patterns of .gitignore; by default all files")
+    parser.add_argument("--http-on-demand", action="store_true", help="add wasi:http to the world if a module of the project imports a client")
     options = parser.parse_args()
+    # Python would handle Ctrl-C only after the tool has ended.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    project = project_files(Path(), options.data)
+    imports = _imports(project)
+    # A host refuses a stage that imports wasi:http.
+    adds_http = options.http_on_demand and _sends(imports) and not re.search(r"(identity|serializer|compressor)-stage", options.world)
     # For editors and type checkers. The component gets its own copy.
-    shutil.rmtree(_BUILD / "bindings", ignore_errors=True)
-    _run_tool(options.world, "bindings", str(_BUILD / "bindings"))
-    _write_entry(options.data)
+    tool = write_bindings(Path(), options.world, _BUILD / "bindings", adds_http=adds_http)
+    _write_entry(project, imports)
     unfinished = _BUILD / f"{os.getpid()}.wasm"
-    _run_tool(options.world, "componentize", "bellwether_entry", "-p", ".", "-p", str(_BUILD / "entry"), "--output", str(unfinished))
+    _componentize(tool, unfinished)
     sys.stderr.write((_BUILD / "entry/warnings.txt").read_text("utf-8"))
     shutil.move(unfinished, options.output)
 

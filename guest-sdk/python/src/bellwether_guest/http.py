@@ -40,6 +40,10 @@ class Request:
     headers: list[tuple[str, str]]
     body: bytes
 
+    def header(self, name: str) -> str | None:
+        """The first value of a header, whose name can be in any case."""
+        return _header(self.headers, name)
+
 
 @dataclass(frozen=True)
 class Response:
@@ -51,7 +55,7 @@ class Response:
 
     def header(self, name: str) -> str | None:
         """The first value of a header, whose name can be in any case."""
-        return next((value for found, value in self.headers if found.lower() == name.lower()), None)
+        return _header(self.headers, name)
 
     @property
     def text(self) -> str:
@@ -89,6 +93,10 @@ def request(
     if body or method in _METHODS_WITH_BODY:
         pairs.append(("content-length", str(len(body))))
     return _send(Request(method, text(url, "URL"), pairs, body), _target(url), millis(timeout))
+
+
+def _header(headers: list[tuple[str, str]], name: str) -> str | None:
+    return next((value for found, value in headers if found.lower() == name.lower()), None)
 
 
 def _send(message: Request, target: SplitResult, time: int) -> Response:

@@ -1,21 +1,23 @@
 """Controls the locks and caches in memory, which a guest uses outside a component.
 
-They behave as for a guest that runs alone, with one thread. Time stands still, except in `advance` and while a call waits for a lock. A
-wait that could never end raises `RuntimeError`. Names, sizes and times have a host's default limits. There are no grants, quotas or
-stages of a platform.
+They behave as for a guest that runs alone, with one thread. Time stands still, except in `advance`, in `sleep` and while a call
+waits. A wait that could never end raises `RuntimeError`. Names, sizes and times have a host's default limits. There are no grants, quotas
+or stages of a platform.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
 
-from . import _fill, _keys, _records, _settings, http
+from . import _fill, _keys, _records, _settings, _stand_ins, _urllib, http
 from ._arguments import Duration, millis, text
 from ._memory import store
 from ._rate_limiter import Rate, rate_numbers
 
-__all__ = ["advance", "answer_requests", "break_lock", "outage", "reset", "set_rate", "set_setting"]
+__all__ = ["advance", "answer_imports", "answer_requests", "break_lock", "load_world", "outage", "reset", "set_rate", "set_setting"]
 
 
 def reset() -> None:
@@ -24,6 +26,7 @@ def reset() -> None:
     _fill.warned.clear()
     _keys.forget_functions()
     _settings.in_memory.clear()
+    _stand_ins.reset()
     answer_requests(None)
 
 
@@ -58,5 +61,21 @@ def set_setting(name: str, value: str) -> None:
 
 
 def answer_requests(answer: Callable[[http.Request], http.Response] | None) -> None:
-    """Has a function answer the calls of `http.request`. Without one, they go to the network."""
+    """Has a function answer the calls of `http.request` and of `urllib.request`. Without one, they go to the network."""
     http._answer = answer
+    if answer is not None:
+        _urllib.intercept()
+
+
+def load_world(project: str | Path, world: str) -> None:
+    """Lets tests import `wit_world`, the module of this world in the project's `wit/`. Call it once, in `conftest.py`."""
+    _stand_ins.load_world(Path(project), world)
+
+
+def answer_imports(answers: Mapping[Any, Callable[..., object]]) -> None:
+    """Has functions answer what the plugin imports from its platform, as in `{record_usage: events.append}`.
+
+    Each key is a function of `wit_world`, the class of a resource, or a static function of one.
+    """
+    for imported, function in answers.items():
+        _stand_ins.answer(imported, function)
