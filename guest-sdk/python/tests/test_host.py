@@ -470,6 +470,8 @@ class WitWorld:
 def test_plugin_imports_http_only_if_it_sends(tmp_path, upstream, sends):
     shutil.copytree(ROOT / "cli/templates/wit/plugin", tmp_path / "wit")
     shutil.copytree(ROOT / "wit/sync", tmp_path / "wit/deps/sync")
+    world = tmp_path / "wit/plugin.wit"
+    world.write_text(world.read_text().replace("export greet", "enum mood { glad } import note: func(mood: mood); export greet"))
     imports, result = ("from urllib.request import urlopen", "urlopen(setting('URL'), name.encode()).read().decode()") if sends else ("", "name")
     (tmp_path / "app.py").write_text(PLUGIN.format(imports=imports, result=result))
     command = [sys.executable, "-I", "-m", "bellwether_guest.build", "--world", "plugin", "--output", "plugin.wasm", "--http-on-demand"]

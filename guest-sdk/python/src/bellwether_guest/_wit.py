@@ -17,6 +17,8 @@ from ._report import with_own_paths
 # The version of the packages in `_http.wit`.
 _VERSION = "0.2.0"
 
+_SENDING_WORLD = "bellwether-with-requests"
+
 # The interfaces that come into a world with outgoing requests.
 _ADDED = ("error", "poll", "streams", "types")
 
@@ -61,13 +63,13 @@ def write_bindings(project: Path, world: str, folder: Path, *, adds_http: bool) 
         parts = [] if own else re.split(r"(?m)^(?=package )", Path(__file__).with_name("_http.wit").read_text("utf-8"))
         parts = [part for part in parts if not any(part.startswith(f"package {name}{number} ") for name, number in packages)]
         tool.wit = _copy(tool.wit, folder.with_name(f"{folder.name}-wit"))
-        (tool.wit / "deps/bellwether-python.wit").write_text(
-            f"package bellwether:python;\nworld requests {{ import {handler}; }}\n{''.join(parts)}", "utf-8"
-        )
+        # The tool can merge several worlds, but it then panics on the types of a world itself.
+        parts += [f"world {_SENDING_WORLD} {{ include {world}; import {handler}; }}\n"] if adds_http else []
+        (tool.wit / f"{_SENDING_WORLD}.wit").write_text("".join(parts), "utf-8")
     tool.write_bindings(folder)
     modules = [file.stem for file in folder.glob("wit_world/imports/*.py")]
     if adds_http and not any("outgoing_handler" in module for module in modules):
-        tool.options += ["--world", "bellwether:python/requests"]
+        tool.options = ["--world", _SENDING_WORLD]
         # The tool would rename the module of an interface that now has a namesake, which breaks the project's imports.
         others = [package for package in packages if package not in (("wasi:io", version), ("wasi:http", version))]
         tool.options += [f"--import-interface-name={name}/{kept}{number}={kept}" for name, number in others for kept in _ADDED if kept in modules]
@@ -84,5 +86,4 @@ def _copy(wit: Path, copy: Path) -> Path:
         for name in names:
             if not name.startswith("."):
                 shutil.copyfile(Path(folder, name), target / name)
-    (copy / "deps").mkdir(parents=True, exist_ok=True)
     return copy
