@@ -148,7 +148,12 @@ impl Writer<'_> {
     }
 
     fn params(&mut self, function: &Function<'_>) -> String {
-        params(function).map(|param| format!("{}: {}", lower(&param.name), self.ty(param.ty))).collect::<Vec<_>>().join(", ")
+        let declared = params(function).map(|param| {
+            let ty = self.ty(param.ty);
+            // Bytes with another kind of buffer do not fit `fetch` and `crypto.subtle`.
+            format!("{}: {ty}{}", lower(&param.name), if ty == "Uint8Array" { "<ArrayBuffer>" } else { "" })
+        });
+        declared.collect::<Vec<_>>().join(", ")
     }
 
     fn body(&mut self, result: Option<Type>) -> String {
