@@ -645,7 +645,7 @@ def computation_chooses_the_expiry_and_adds_tags(_):
     for tag in ("order:7", "item:pen"):
         assert item(7) == item(7) == Item("pen") and 90 < cache.ttl("order:7", content={"id": 7}) <= 100
         cache.invalidate_tag(tag)
-        assert not item.delete(7)
+        assert cache.get("order:7", content={"id": 7}) is None
     assert item(0) is None and item.delete(0)
     assert cache.get_or_compute("a", lambda: Computed("text"), expire=lambda value: 25 * len(value)) == cache.get("a") == "text"
     assert 90 < cache.ttl("a") <= 100
