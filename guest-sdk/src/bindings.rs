@@ -20,6 +20,12 @@ pub mod blocking {
     include!("bindings/blocking.rs");
 }
 
+/// The settings of a guest.
+#[cfg(all(target_family = "wasm", feature = "system"))]
+pub(crate) mod config {
+    include!("bindings/config.rs");
+}
+
 /// A component that derives entry names from keys.
 pub mod identity {
     include!("bindings/identity.rs");

@@ -65,6 +65,12 @@ impl CacheOptions {
         self
     }
 
+    /// Turns the herd protection off, also that of the platform. Use it for values that must not be served after their expiry, such as tokens.
+    pub fn without_herd(mut self) -> Self {
+        self.herd = Setting::Off;
+        self
+    }
+
     /// Sets the expiry of entries that are stored without their own, at least 1 ms.
     pub fn expire(mut self, expire: Duration) -> Self {
         self.expire = Setting::On(expire);

@@ -70,6 +70,10 @@
 //! # Plain functions
 //! [`blocking`] has the same types for programs with an ordinary `fn main`, and for components whose exports are synchronous.
 //!
+//! # Requests, settings and the log
+//! With the feature `system`, the module of that name sends HTTP requests, reads the settings of a guest, and waits.
+//! `eprintln!` writes to the guest's log.
+//!
 //! # Stages
 //! A component can be a [`Serializer`], a [`Compressor`] or an [`Identity`] for the host's caches, or several of them: implement the trait
 //! and export it with [`export_serializer!`], [`export_compressor!`] or [`export_identity!`]. A stage that needs a dictionary or a schema
@@ -79,7 +83,7 @@
 //! On other targets than WebAssembly, locks and caches are in memory, so `cargo test` tests a guest without a host. Each test has its own.
 #![cfg_attr(
     not(target_family = "wasm"),
-    doc = "[`testing`] has an example, an executor, and what lets several threads compete for a lock."
+    doc = "[`testing`] has an example, an executor, answers to requests, a clock, and an outage of the store."
 )]
 
 #[doc(hidden)]
@@ -97,10 +101,12 @@ mod lock;
 mod lock_options;
 #[cfg(not(target_family = "wasm"))]
 mod memory;
+mod plugin;
 mod rate;
 mod run;
 mod stage;
 mod stage_settings;
+pub mod system;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
 mod time;

@@ -62,44 +62,80 @@
 //! # Ok::<_, bellwether_guest::Error>(())
 //! ```
 //!
+//! # Time and outages
+//! ```
+//! use std::time::Duration;
+//!
+//! use bellwether_guest::blocking::Cache;
+//! use bellwether_guest::testing::{advance, set_outage};
+//!
+//! let tokens = Cache::open("tokens")?;
+//! tokens.set_for("api", "t1", Duration::from_hours(1))?;
+//! advance(Duration::from_hours(1));
+//! assert!(!tokens.exists("api")?);
+//!
+//! set_outage(true);
+//! assert!(tokens.set("api", "t2").is_err());
+//! # Ok::<_, bellwether_guest::Error>(())
+//! ```
+//!
+//! # Requests, settings and the platform's functions
+//! A test sends nothing. With the feature `system`, it has `answer_requests` and `set_setting`.
+//! [`platform_functions!`](crate::platform_functions) lets it answer the functions that a plugin imports from its platform.
+//!
 //! # What differs from a host
 //! Names, keys, sizes and leases have a host's default limits. Grants and quotas do not apply.
 //! There are no stages except the built-in ones, and no lock classes except those of
 //! [`Host::with_lock_class`].
 
+use std::any::{Any, TypeId};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake};
 use std::thread::{self, Thread};
+use std::time::Duration;
 
 use bellwether::lock::LockClass;
-use bellwether::store::memory::MemoryStore;
+use bellwether::store::unreliable::{Fate, UnreliableStore};
 use bellwether::{Caches, Locks};
 
 use crate::Result;
-use crate::memory::error;
+use crate::memory::{Runtime, error};
+#[cfg(feature = "system")]
+pub use crate::system::answers::{answer_requests, set_setting};
 
 thread_local! {
     static CURRENT: RefCell<Option<Host>> = const { RefCell::new(None) };
 }
 
-/// Locks and caches in memory, in place of those of a platform. A clone has the same ones.
+/// Locks and caches in memory, in place of those of a platform. A clone has the same ones, and the same clock, settings and answers.
 ///
 /// A lock or a cache is on the host that was current when it was opened.
 #[derive(Debug, Clone)]
 pub struct Host {
     pub(crate) locks: Locks,
     pub(crate) caches: Caches,
+    pub(crate) runtime: Arc<Runtime>,
+    /// What a test has prepared for the calls of its guest. The answer to each function has a type of its own.
+    answers: Arc<Mutex<Answers>>,
 }
+
+type Answers = BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>;
 
 impl Host {
     /// A host without any entries, where no lock is held.
     #[must_use]
     pub fn new() -> Self {
-        let store = Arc::new(MemoryStore::new());
-        Self { locks: Locks::new(store.clone()), caches: Caches::new(store) }
+        let runtime = Arc::new(Runtime::default());
+        let is_down = Arc::clone(&runtime.is_down);
+        let store =
+            Arc::new(UnreliableStore::new(move |_, _| if is_down.load(Ordering::SeqCst) { Fate::Away } else { Fate::Done }));
+        let (locks, caches) = (Locks::new(store.clone()), Caches::new(store));
+        Self { locks, caches, runtime, answers: Arc::default() }
     }
 
     /// The host of this thread.
@@ -135,12 +171,52 @@ impl Host {
 
         Ok(Self { locks: self.locks.with_class(name, Arc::new(Ordinary)).map_err(|why| error(&why))?, ..self })
     }
+
+    pub(crate) fn answers(&self) -> MutexGuard<'_, Answers> {
+        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn answer<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        Arc::clone(self.answers().get(&TypeId::of::<T>())?).downcast().ok()
+    }
 }
 
 impl Default for Host {
     fn default() -> Self {
         Self::new()
     }
+}
+
+/// Moves the clock of expiries, leases, waits and rates forward, without waiting. Locks that renew their leases stay held.
+///
+/// The clock also goes on by itself, so leave a margin before an expiry. The clocks of `std::time` do not move.
+pub fn advance(time: Duration) {
+    Host::current().runtime.advance(time);
+}
+
+/// Begins or ends an outage of the store. The entries outlast it.
+///
+/// An acquire that begins in an outage fails at once, so that the test ends. On a host, it keeps trying until its wait is over.
+pub fn set_outage(is_down: bool) {
+    Host::current().runtime.is_down.store(is_down, Ordering::SeqCst);
+}
+
+/// For [`platform_functions!`](crate::platform_functions).
+#[doc(hidden)]
+pub fn set_answer<T: Any + Send + Sync>(answer: T) {
+    // What the previous answer owns is dropped after the mutex is free.
+    let _previous = Host::current().answers().insert(TypeId::of::<T>(), Arc::new(answer));
+}
+
+/// For [`platform_functions!`](crate::platform_functions).
+#[doc(hidden)]
+#[must_use]
+#[track_caller]
+#[allow(clippy::panic, reason = "the function has no error to return, and a test fails by panicking")]
+pub fn import_answer<T: Any + Send + Sync>(name: &str) -> Arc<T> {
+    let answer = Host::current().answer();
+    let Some(answer) = answer else { panic!("the import `{name}` has no answer: call `{name}::answer(…)` in the test") };
+    answer
 }
 
 /// Runs a future to its end. This is an executor for tests that need no other.
@@ -166,8 +242,6 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use std::time::Duration;
 
     use crate::{Lock, LockOptions, blocking};
 

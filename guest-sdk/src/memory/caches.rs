@@ -28,7 +28,9 @@ pub(crate) enum Outcome<M> {
 
 impl<M: Mode> Cache<M> {
     pub(crate) fn open(name: &str, options: &Options<'_>) -> Result<Self, Error> {
-        convert::cache_options(Host::current().caches.cache(name), options).open().map(Self::new).map_err(|why| error(&why))
+        let host = Host::current();
+        let cache = convert::cache_options(host.caches.cache(name), options).open().map_err(|why| error(&why))?;
+        Ok(Self::new(cache, &host.runtime))
     }
 
     pub(crate) fn value_form(&self) -> ValueForm {
@@ -54,12 +56,13 @@ impl<M: Mode> Cache<M> {
 
     pub(crate) fn lookup(&self, keys: Vec<String>, options: LookupOptions<'_>) -> M::Call<Vec<Outcome<M>>> {
         let LookupOptions { content, wait, tags, unreadable, .. } = options;
+        let runtime = Arc::clone(&self.runtime);
         self.call(|cache| async move {
             let (content, wait) = (content.as_deref(), convert::wait(wait));
             let options = contract::LookupOptions { content, wait, tags: &tags, unreadable: &unreadable };
             let outcomes = contract::lookup(&cache, &keys, options).await?.into_iter().map(|found| match found {
                 Found::Hit(value) => Outcome::Hit(value.into()),
-                Found::Vacant(vacancy) => Outcome::Vacant(Vacancy::new(vacancy)),
+                Found::Vacant(vacancy) => Outcome::Vacant(Vacancy::new(vacancy, &runtime)),
                 Found::Busy => Outcome::Busy,
                 Found::Failed(why) => Outcome::Failed(why),
             });
@@ -103,9 +106,10 @@ impl<M: Mode> Cache<M> {
         key: String,
         EntryOptions { content, .. }: EntryOptions<'_>,
     ) -> M::Call<(Option<Cbor>, Revision<M>)> {
+        let runtime = Arc::clone(&self.runtime);
         self.call(|cache| async move {
             let (value, revision) = contract::revise(&cache, &key, content.as_deref()).await?;
-            Ok((value.map(Vec::from), Revision::new(revision)))
+            Ok((value.map(Vec::from), Revision::new(revision, &runtime)))
         })
     }
 
@@ -176,9 +180,10 @@ impl<M: Mode> Revision<M> {
 impl<M: Mode> Vacancy<M> {
     pub(crate) fn fill(values: Vec<(&Self, Cbor)>, options: FillOptions<'_>) -> M::Call<Vec<Result<Filling, Error>>> {
         let FillOptions { expire, tags, .. } = options;
+        let runtime = values.first().map_or_else(|| Host::current().runtime, |(vacancy, _)| Arc::clone(&vacancy.runtime));
         let (vacancies, values): (Vec<_>, Vec<_>) =
             values.into_iter().map(|(vacancy, value)| (Arc::clone(&vacancy.native), value.into())).unzip();
-        M::call(async move {
+        M::call(runtime, async move {
             let fills = vacancies.iter().map(Arc::as_ref).zip(values).collect();
             let fillings = contract::fill(fills, contract::WriteOptions { expire: convert::time(expire), tags: &tags }).await;
             Ok(convert::each(fillings, |filling| match filling {

@@ -1,5 +1,7 @@
 //! Locks and guards.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether::clock::{MAX_TIME, millis};
@@ -16,14 +18,17 @@ impl<M: Mode> Lock<M> {
     pub(crate) fn open(target: &Target, options: &Options<'_>) -> Result<Self, Error> {
         let class = options.lock_class.as_ref().map(|class| Class { name: &class.name, note: class.note.as_deref() });
         let options = convert::lock_options(options);
-        let lock =
-            AnyLock::open(&Host::current().locks, &convert::target(target.clone()), class, options).map_err(|why| error(&why))?;
+        let host = Host::current();
+        let lock = AnyLock::open(&host.locks, &convert::target(target.clone()), class, options).map_err(|why| error(&why))?;
         check_lease(options.lease.unwrap_or_default(), DEFAULT_MAX_LEASE).map_err(|why| error(&why.into()))?;
-        Ok(Self::new(lock))
+        Ok(Self::new(lock, &host.runtime))
     }
 
     pub(crate) fn acquire(&self, wait: Wait) -> M::Call<Option<Guard<M>>> {
-        self.call(|lock| async move { Ok(lock.acquire(convert::wait(wait)).await?.map(Guard::new)) })
+        // A test that waits cannot end its outage.
+        let wait = if self.runtime.is_down.load(Ordering::SeqCst) { Wait::None } else { wait };
+        let runtime = Arc::clone(&self.runtime);
+        self.call(|lock| async move { Ok(lock.acquire(convert::wait(wait)).await?.map(|guard| Guard::new(guard, &runtime))) })
     }
 
     pub(crate) fn available(&self) -> M::Call<u32> {
@@ -31,7 +36,8 @@ impl<M: Mode> Lock<M> {
     }
 
     pub(crate) fn adopt(&self, token: String) -> M::Call<Guard<M>> {
-        self.call(|lock| async move { lock.adopt(&token).await.map(Guard::new) })
+        let runtime = Arc::clone(&self.runtime);
+        self.call(|lock| async move { lock.adopt(&token).await.map(|guard| Guard::new(guard, &runtime)) })
     }
 }
 
@@ -70,7 +76,11 @@ impl<M: Mode> Guard<M> {
 impl Guard<Asynchronous> {
     pub(crate) async fn lost(&self) -> Result<(), Error> {
         // As the host does, this answers at once for a known loss.
-        if self.native.loss().is_none() {
+        let loss = {
+            let _clock = self.runtime.handle()?.enter();
+            self.native.loss()
+        };
+        if loss.is_none() {
             self.call(|guard| async move { Ok(guard.lost().await) }).await?;
         }
         Ok(())

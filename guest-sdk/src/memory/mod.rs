@@ -2,13 +2,11 @@
 //!
 //! The types are those of the bindings. Each exists for both [modes](Mode): its calls either return futures or wait.
 
-use std::future::{Future, pending};
+use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
-use std::{io, thread};
+use std::sync::Arc;
 
-use tokio::runtime::{Builder, Handle};
 use tokio::task::AbortHandle;
 
 use crate::bindings::guest::bellwether::core::types::Error;
@@ -17,9 +15,11 @@ use crate::testing::block_on;
 mod caches;
 mod convert;
 mod locks;
+mod runtime;
 
 pub(crate) use convert::error;
 use convert::unavailable;
+pub(crate) use runtime::Runtime;
 
 /// The modules of the bindings for a mode.
 macro_rules! bindings {
@@ -57,19 +57,20 @@ pub(crate) mod blocking {
 #[derive(Debug)]
 pub(crate) struct Resource<N, M> {
     native: Arc<N>,
+    runtime: Arc<Runtime>,
     mode: PhantomData<M>,
 }
 
 impl<N, M: Mode> Resource<N, M> {
-    fn new(native: N) -> Self {
-        Self { native: Arc::new(native), mode: PhantomData }
+    fn new(native: N, runtime: &Arc<Runtime>) -> Self {
+        Self { native: Arc::new(native), runtime: Arc::clone(runtime), mode: PhantomData }
     }
 
     fn call<T: Send + 'static, F>(&self, work: impl FnOnce(Arc<N>) -> F) -> M::Call<T>
     where
         F: Future<Output = Result<T, bellwether::Error>> + Send + 'static,
     {
-        M::call(work(Arc::clone(&self.native)))
+        M::call(Arc::clone(&self.runtime), work(Arc::clone(&self.native)))
     }
 }
 
@@ -79,7 +80,10 @@ pub(crate) trait Mode: Sized + Send + Sync + 'static {
     type Call<T: Send + 'static>;
 
     /// Performs a call.
-    fn call<T: Send + 'static>(work: impl Future<Output = Result<T, bellwether::Error>> + Send + 'static) -> Self::Call<T>;
+    fn call<T: Send + 'static>(
+        runtime: Arc<Runtime>,
+        work: impl Future<Output = Result<T, bellwether::Error>> + Send + 'static,
+    ) -> Self::Call<T>;
 }
 
 /// Calls are futures.
@@ -93,9 +97,12 @@ pub(crate) struct Blocking;
 impl Mode for Asynchronous {
     type Call<T: Send + 'static> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
-    fn call<T: Send + 'static>(work: impl Future<Output = Result<T, bellwether::Error>> + Send + 'static) -> Self::Call<T> {
-        Box::pin(async {
-            let task = runtime()?.spawn(work);
+    fn call<T: Send + 'static>(
+        runtime: Arc<Runtime>,
+        work: impl Future<Output = Result<T, bellwether::Error>> + Send + 'static,
+    ) -> Self::Call<T> {
+        Box::pin(async move {
+            let task = runtime.handle()?.spawn(work);
             let _withdraw = AbortOnDrop(task.abort_handle());
             // The other thread may be done already. Futures beside this one make their calls first all the same, as they do on a host.
             tokio::task::yield_now().await;
@@ -108,8 +115,11 @@ impl Mode for Asynchronous {
 impl Mode for Blocking {
     type Call<T: Send + 'static> = Result<T, Error>;
 
-    fn call<T: Send + 'static>(work: impl Future<Output = Result<T, bellwether::Error>> + Send + 'static) -> Self::Call<T> {
-        block_on(Asynchronous::call(work))
+    fn call<T: Send + 'static>(
+        runtime: Arc<Runtime>,
+        work: impl Future<Output = Result<T, bellwether::Error>> + Send + 'static,
+    ) -> Self::Call<T> {
+        block_on(Asynchronous::call(runtime, work))
     }
 }
 
@@ -120,17 +130,4 @@ impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
-}
-
-/// The tokio runtime that performs all calls. It has a thread of its own, so that a test can use any executor, or none.
-fn runtime() -> Result<&'static Handle, Error> {
-    static RUNTIME: OnceLock<io::Result<Handle>> = OnceLock::new();
-    let start = || {
-        let runtime = Builder::new_current_thread().enable_time().build()?;
-        let handle = runtime.handle().clone();
-        thread::Builder::new().name("bellwether".to_owned()).spawn(move || runtime.block_on(pending::<()>()))?;
-        Ok(handle)
-    };
-    let started = RUNTIME.get_or_init(start).as_ref();
-    started.map_err(|why| unavailable(format!("the locks and caches for tests cannot start: {why}")))
 }

@@ -10,26 +10,27 @@ use wit_bindgen_rust::{Opts, WithOption};
 /// A module of bindings.
 struct Module {
     name: &'static str,
-    /// The folder of the WIT package.
+    /// The folder or the file of the WIT package.
     package: &'static str,
     world: &'static str,
     /// The macro that exports an implementation.
     export: Option<&'static str>,
 }
 
-const MODULES: [Module; 6] = [
+const MODULES: [Module; 7] = [
     Module { name: "guest", package: "wit", world: "guest", export: Some("export_guest") },
     Module { name: "blocking", package: "wit/sync", world: "imports", export: None },
     Module { name: "identity", package: "wit", world: "identity-stage", export: Some("export_identity_stage") },
     Module { name: "serializer", package: "wit", world: "serializer-stage", export: Some("export_serializer_stage") },
     Module { name: "compressor", package: "wit", world: "compressor-stage", export: Some("export_compressor_stage") },
     Module { name: "settings", package: "wit", world: "stage-settings", export: Some("export_stage_settings") },
+    Module { name: "config", package: "xtask/generate/src/config.wit", world: "imports", export: None },
 ];
 
 pub(crate) fn generate(root: &Path) -> Result<crate::Files> {
     let generate = |module: &Module| {
         let mut packages = Resolve::default();
-        let (package, _) = packages.push_dir(root.join(module.package))?;
+        let (package, _) = packages.push_path(root.join(module.package))?;
         let world = packages.select_world(&[package], Some(module.world))?;
         let mut options = Opts {
             format: true,
