@@ -7,6 +7,8 @@ use toml::{Table, Value, toml};
 use super::cargo_workspace::relative;
 use super::{Language, templates};
 
+const SDK: &str = "guest-sdk";
+
 /// The paths and texts of the copy. `None` if a manifest inherits something that our workspace lacks.
 pub(super) fn files(has_own_workspace: bool) -> Option<Vec<(&'static str, String)>> {
     let (roots, sources): (Vec<_>, Vec<_>) =
@@ -26,7 +28,7 @@ pub(super) fn files(has_own_workspace: bool) -> Option<Vec<(&'static str, String
     Some(files)
 }
 
-/// The copy has neither tests nor the code of features, so its manifest names none.
+/// The copy has no tests, and only the SDK itself has the code of its features. So a manifest names no others.
 fn manifest(mut original: Table, folder: &Path, workspace: &Value) -> Option<Table> {
     let mut package = workspace.get("package")?.as_table()?.clone();
     package.insert("name".to_owned(), original.get("package")?.get("name")?.clone());
@@ -42,6 +44,9 @@ fn manifest(mut original: Table, folder: &Path, workspace: &Value) -> Option<Tab
         unexpected_cfgs = "allow"
     };
     manifest.insert("package".to_owned(), package.into());
+    if folder == Path::new(SDK) {
+        manifest.extend(original.remove_entry("features"));
+    }
     manifest.extend(dependencies(&original, folder, workspace)?);
     if let Some(Value::Table(mut targets)) = original.remove("target") {
         for (_, target) in &mut targets {
@@ -52,10 +57,10 @@ fn manifest(mut original: Table, folder: &Path, workspace: &Value) -> Option<Tab
     Some(manifest)
 }
 
-/// A table that has only the required dependencies of `owner`.
+/// A table that has only the dependencies of `owner` that the copy can use.
 fn dependencies(owner: &Table, folder: &Path, workspace: &Value) -> Option<Table> {
     let mut all = owner.get("dependencies").and_then(Value::as_table).cloned().unwrap_or_default();
-    all.retain(|_, dependency| dependency.get("optional").is_none());
+    all.retain(|_, dependency| folder == Path::new(SDK) || dependency.get("optional").is_none());
     for (name, dependency) in &mut all {
         if let Value::Table(dependency) = dependency
             && dependency.remove("workspace").is_some()

@@ -8,7 +8,7 @@ use toml::Value;
 use super::cargo_workspace::{CargoWorkspace, relative};
 use super::folder::NewFolder;
 use super::git_origin::GitOrigin;
-use super::{Language, copied_crates, templates};
+use super::{Kind, Language, copied_crates, templates};
 use crate::failure::Failure;
 
 /// Where a project has its copy of the SDK, so that it builds on other machines.
@@ -56,11 +56,13 @@ impl Layout {
     pub(super) fn provide_sdk(
         &mut self,
         new: &mut NewFolder<'_>,
+        kind: Kind,
         language: Language,
         given: Option<&Path>,
     ) -> Result<String, Failure> {
         if language == Language::Rust {
-            return self.provide_crate(new, given);
+            let features = if kind == Kind::Plugin { r#", features = ["system"]"# } else { "" };
+            return Ok(format!("{{ {}{features} }}", self.provide_crate(new, given)?));
         }
         let files = templates::sdk(language);
         files.iter().try_for_each(|(path, text)| new.write(&format!("{VENDOR}/{path}"), text))?;
@@ -72,8 +74,9 @@ impl Layout {
         })
     }
 
+    /// Returns the keys of the dependency that say where it is.
     fn provide_crate(&mut self, new: &mut NewFolder<'_>, given: Option<&Path>) -> Result<String, Failure> {
-        let by_path = |sdk: &Path| format!("{{ path = {} }}", Value::from(sdk.display().to_string()));
+        let by_path = |sdk: &Path| format!("path = {}", Value::from(sdk.display().to_string()));
         if let Some(sdk) = given {
             return Ok(by_path(&fs::canonicalize(sdk).unwrap_or_else(|_| sdk.to_owned())));
         }
@@ -86,13 +89,13 @@ impl Layout {
             return Ok(by_path(&relative(&self.folder, &sdk)));
         }
         if templates::sdk(Language::Rust).is_empty() {
-            return Ok(Value::from(VERSION).to_string());
+            return Ok(format!("version = {}", Value::from(VERSION)));
         }
         if let Some(GitOrigin { address, commit }) = GitOrigin::of_this_program() {
             if address.scheme() == "file" {
                 self.notes.push(format!("the SDK comes from {address}: for other machines, change that address in Cargo.toml"));
             }
-            return Ok(format!("{{ git = {}, rev = {} }}", Value::from(address.as_str()), Value::from(commit)));
+            return Ok(format!("git = {}, rev = {}", Value::from(address.as_str()), Value::from(commit)));
         }
         let mut copy = self.folder.join(VENDOR);
         if let Some(workspace) = &self.workspace {

@@ -97,7 +97,7 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
     let own = platform.map(|(world, files)| OwnWorld::new(*language, &world, files)).transpose()?;
     let mut new = NewFolder::begin(folder)?;
     let mut layout = Layout::of(folder, *language)?;
-    let sdk = layout.provide_sdk(&mut new, *language, sdk.as_deref())?;
+    let sdk = layout.provide_sdk(&mut new, *kind, *language, sdk.as_deref())?;
     let template = Template::new(*kind, *language, name, sdk, &layout, own.as_ref());
     for (path, text) in if own.is_some() { templates::files_for_world(*language) } else { templates::files(*language, *kind) } {
         new.write(&path, template.fill(text))?;

@@ -37,6 +37,18 @@ fn new_copies_only_what_builds() {
 }
 
 #[test]
+fn new_gives_requests_and_settings_only_to_a_plugin() {
+    let files = folder(&[]);
+    for kind in ["plugin", "identity"] {
+        run_in(&files, &["new", kind, kind]).ok();
+        let read = |file: &str| fs::read_to_string(files.path().join(kind).join(file)).unwrap();
+        assert_eq!(read("Cargo.toml").contains(r#"features = ["system"]"#), kind == "plugin");
+        assert!(read("vendor/bellwether-guest/guest-sdk/Cargo.toml").contains("dep:wasip2"));
+        assert!(read("vendor/bellwether-guest/guest-sdk/src/system/wasi_http.rs").contains("outgoing_handler"));
+    }
+}
+
+#[test]
 fn new_members_of_a_workspace_share_one_sdk() {
     for (listed, place) in [("'plugins/*'", "plugins/"), ("'*'", ""), ("'./a/prices/', 'a/stock'", "a/")] {
         let team = folder(&[("Cargo.toml", format!("[workspace]\nmembers = [{listed}]").as_bytes())]);

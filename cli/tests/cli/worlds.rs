@@ -90,6 +90,37 @@ fn world_of_any_name_gets_locks_and_caches() {
 }
 
 #[test]
+fn world_gets_wrappers_in_rust_that_a_test_can_answer() {
+    let platform = |world: &str| {
+        let files = folder(&[("shop.wit", format!("package my:shop; world shop {{ {world} }}").as_bytes())]);
+        run_in(&files, &["new", "plugin", "app", "--world", "shop.wit"]).ok();
+        fs::read_to_string(files.path().join("app/src/platform.rs")).unwrap()
+    };
+    let source = platform(
+        "record order { article: string }
+        import stock: func(article: option<string>, order: order, sizes: list<string>) -> result<order, string>;
+        import ledger: interface { resource account; find: func() -> account; log: func(level: u8); }
+        export sell: func();",
+    );
+    for line in [
+        "fn stock(article: Option<&str>, order: &bindings::Order, sizes: &[String]) -> Result<bindings::Order, String> = bindings::stock;",
+        "fn ledger_log(level: u8) = bindings::ledger::log;",
+        "check_exports!(Plugin, bindings);",
+    ] {
+        assert!(source.contains(line) && !source.contains("find"), "{line} in {source}");
+    }
+    let source = platform("export send: async func();");
+    assert!(!source.contains("check_exports") && !source.contains("platform_functions"), "{source}");
+}
+
+#[test]
+fn world_has_the_same_collisions_in_new_and_in_a_build_of_rust() {
+    let names = |source: &'static str| source[source.find("abort accept").unwrap()..].split(['"', '}']).next().unwrap();
+    let words = |source| names(source).split_whitespace().filter(|word| *word != "\\").collect::<Vec<_>>();
+    assert_eq!(words(include_str!("../../src/new/stubs/limits.rs")), words(include_str!("../../../guest-sdk/src/plugin.rs")));
+}
+
+#[test]
 fn world_that_cannot_be_used_creates_no_project() {
     let utf16: Vec<u8> = SHOP.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let python = &["--language", "python"];

@@ -26,6 +26,11 @@ pub(super) fn obstacle(language: Language, world: &World) -> Option<String> {
     of_function.or_else(|| if language == Language::Python { of_python_resources(world) } else { None })
 }
 
+/// Whether an export of this name collides in Rust. `check_exports!` of the SDK has the same names.
+pub(super) fn is_c_function(name: &str) -> bool {
+    has(C_FUNCTIONS, name)
+}
+
 fn of_export(language: Language, function: &Function<'_>) -> Option<String> {
     let (name, is_async) = (function.name(), function.wit.kind.is_async());
     let is_taken = match language {
@@ -33,7 +38,7 @@ fn of_export(language: Language, function: &Function<'_>) -> Option<String> {
             let remedy = "declare it without `async`, or choose another language";
             return Some(format!("the engine of JavaScript cannot export the `async func` `{name}`: {remedy}"));
         }
-        Language::Rust => has(C_FUNCTIONS, &name),
+        Language::Rust => is_c_function(&name),
         Language::Python => has(C_FUNCTIONS, &name) || has(FURTHER_C_FUNCTIONS, &name),
         Language::TypeScript | Language::C => false,
     };

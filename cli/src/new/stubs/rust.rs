@@ -5,8 +5,8 @@ use wit_bindgen_core::name_package_module;
 use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeId, WorldKey};
 
 use super::{
-    Files, Home, Names, Scope, comment, escaped, has_empty_value, home_of, indented, is_constructor, is_method, original, params,
-    platform_comment, scopes, tested, wit_name,
+    Files, Home, Names, Scope, comment, escaped, has_empty_value, home_of, indented, is_constructor, is_method, limits, original,
+    params, platform_comment, platform_functions, scopes, tested, wit_name,
 };
 use crate::world::{Function, World};
 
@@ -16,22 +16,32 @@ const KEYWORDS: &str = "abstract as async await become box break const continue 
 
 const HEAD: &str = r#"//! A plugin: it exports the functions of the world in `wit`. Each returns an empty value until you write it.
 //!
-//! Locks and caches are in `bellwether_guest::blocking`.
+//! Locks and caches are in `bellwether_guest::blocking`, requests and settings in `bellwether_guest::system`. `eprintln!` logs.
 #![allow(unused_variables, reason = "remove this line when the functions use their arguments")]
 #![cfg_attr(not(target_family = "wasm"), allow(dead_code, reason = "only a component has exports"))]
 "#;
 
-const BINDINGS: &str = r#"
-mod bindings {
+const PLATFORM: &str = r#"//! Connects the plugin with the world in `wit`.
+
+use crate::Plugin;
+
+pub mod bindings {
     wit_bindgen::generate!({ path: "wit", generate_all });
 }
-
-struct Plugin;
 
 // The linkers of other targets refuse the names of the exports.
 #[cfg(target_family = "wasm")]
 bindings::export!(Plugin with_types_in bindings);
 "#;
+
+const CHECK: &str = "bellwether_guest::check_exports!(Plugin, bindings);\n";
+
+const FUNCTIONS: &str = "\
+// A test answers these, as in `platform::NAME::answer(|…| …)`. If the world gains a function, add its line.
+bellwether_guest::platform_functions!";
+
+/// A wrapper is also a type, which must not hide one of these.
+const TYPES_AND_MODULES: &str = "bellwether_guest bindings bool char f32 f64 i8 i16 i32 i64 str u8 u16 u32 u64 wit_bindgen";
 
 /// For a world of which no export can be called without a host.
 const TEST_OF_CACHE: &str = r#"//! Only a host can call the exports. Put their logic into functions on plain values, and test those here.
@@ -48,14 +58,34 @@ pub(super) fn generate(world: &World) -> Files {
     let mut writer = Writer::new(world);
     let code: String = scopes(world).iter().map(|scope| writer.scope(scope)).collect();
     let imports = writer.imports("");
+    let wrapped = wrapped_functions(world);
     let platform = platform_comment(world, "//", |function| {
-        format!("{}::{}", writer.module(function.interface.map_or(Home::World, Home::Import)), snake(&function.wit.name))
+        let wrapper = wrapped.iter().find(|(other, _)| other.full_name() == function.full_name());
+        wrapper.map_or_else(|| writer.binding(function), |(_, name)| format!("platform::{name}"))
     });
-    let gap = if imports.is_empty() { "" } else { "\n" };
+    let head = format!("{HEAD}\n{imports}use platform::bindings;\n{platform}\nmod platform;\n\nstruct Plugin;\n");
     vec![
-        ("src/lib.rs".to_owned(), format!("{HEAD}{gap}{imports}{platform}{BINDINGS}{code}\n#[cfg(test)]\nmod tests;\n")),
+        ("src/lib.rs".to_owned(), format!("{head}{code}\n#[cfg(test)]\nmod tests;\n")),
+        ("src/platform.rs".to_owned(), platform_module(world, &wrapped)),
         ("src/tests.rs".to_owned(), test(world).unwrap_or_else(|| TEST_OF_CACHE.to_owned())),
     ]
+}
+
+/// The functions of the platform that a test can answer, with the names of their wrappers. A test cannot create a resource.
+fn wrapped_functions(world: &World) -> Vec<(Function<'_>, String)> {
+    let (mut functions, mut names) = (platform_functions(world), Names::new(TYPES_AND_MODULES));
+    functions.retain(|function| !function.wit.kind.is_async() && function.types().into_iter().all(|ty| world.is_plain(ty)));
+    let named = functions.into_iter().map(|function| (function, names.define(&function.full_name(), &snake(&function.name()))));
+    named.collect()
+}
+
+fn platform_module(world: &World, wrapped: &[(Function<'_>, String)]) -> String {
+    // The check would refuse an `async func`, which has another symbol.
+    let has_name_of_c = world.functions(world.exports()).iter().any(|function| limits::is_c_function(&function.name()));
+    let mut writer = Writer { has_full_paths: true, ..Writer::new(world) };
+    let lines: Vec<_> = wrapped.iter().map(|(function, name)| writer.wrapper(function, name)).collect();
+    let functions = if lines.is_empty() { String::new() } else { block(FUNCTIONS, &lines) };
+    format!("{PLATFORM}{}{functions}", if has_name_of_c { "" } else { CHECK })
 }
 
 fn test(world: &World) -> Option<String> {
@@ -87,11 +117,18 @@ struct Writer<'a> {
     world: &'a World,
     names: Names,
     in_interface: bool,
+    /// Whether types are named without `use`.
+    has_full_paths: bool,
 }
 
 impl<'a> Writer<'a> {
     fn new(world: &'a World) -> Self {
-        Self { world, names: Names::new("Plugin Result Option Ok Err Some None String Vec"), in_interface: false }
+        Self {
+            world,
+            names: Names::new("Plugin Result Option Ok Err Some None String Vec"),
+            in_interface: false,
+            has_full_paths: false,
+        }
     }
 
     fn imports(&self, root: &str) -> String {
@@ -135,6 +172,40 @@ impl<'a> Writer<'a> {
         let body = if value.is_empty() { "{}".to_owned() } else { format!("{{\n    {value}\n}}") };
         let asynchronous = if function.wit.kind.is_async() { "async " } else { "" };
         format!("{}{asynchronous}fn {name}({params}){result} {body}\n", comment(&function.wit.docs, "///"))
+    }
+
+    /// A line of `platform_functions!`.
+    fn wrapper(&mut self, function: &Function<'_>, name: &str) -> String {
+        let params: Vec<_> =
+            params(function).map(|param| format!("{}: {}", snake(&param.name), self.borrowed(param.ty))).collect();
+        let result = function.wit.result.map(|ty| format!(" -> {}", self.ty(ty))).unwrap_or_default();
+        format!("{}fn {name}({}){result} = {};\n", comment(&function.wit.docs, "///"), params.join(", "), self.binding(function))
+    }
+
+    /// The path of an imported function.
+    fn binding(&self, function: &Function<'_>) -> String {
+        format!("{}::{}", self.module(function.interface.map_or(Home::World, Home::Import)), snake(&function.wit.name))
+    }
+
+    /// A plain type as the parameter of an import. What has memory of its own is borrowed, at the first list or named type.
+    fn borrowed(&mut self, ty: Type) -> String {
+        let world = self.world;
+        let is_list = |ty| world.dealias(ty) == Type::String || matches!(world.kind(ty), Some(TypeDefKind::List(_)));
+        let is_named = matches!(ty, Type::Id(id) if world.resolve.types[id].name.is_some());
+        match world.kind(ty) {
+            _ if !world.contains(ty, &is_list) => self.ty(ty),
+            None => "&str".to_owned(),
+            Some(TypeDefKind::List(item)) => format!("&[{}]", self.ty(*item)),
+            Some(TypeDefKind::Option(inner)) if !is_named => format!("Option<{}>", self.borrowed(*inner)),
+            Some(TypeDefKind::Result(result)) if !is_named => {
+                let [ok, err] = [result.ok, result.err].map(|ty| ty.map_or_else(|| "()".to_owned(), |ty| self.borrowed(ty)));
+                format!("Result<{ok}, {err}>")
+            }
+            Some(TypeDefKind::Tuple(parts)) if !is_named => {
+                tuple(&parts.types.iter().map(|part| self.borrowed(*part)).collect::<Vec<_>>())
+            }
+            _ => format!("&{}", self.ty(ty)),
+        }
     }
 
     fn ty(&mut self, ty: Type) -> String {
@@ -207,7 +278,8 @@ impl<'a> Writer<'a> {
 
     fn named(&mut self, id: TypeId, suffix: &str) -> String {
         let module = self.module(home_of(self.world, id, self.in_interface));
-        self.names.import(&module, &(camel(wit_name(self.world, id)) + suffix))
+        let name = camel(wit_name(self.world, id)) + suffix;
+        if self.has_full_paths { format!("{module}::{name}") } else { self.names.import(&module, &name) }
     }
 
     fn module(&self, home: Home<'_>) -> String {

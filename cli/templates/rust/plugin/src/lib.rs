@@ -1,4 +1,6 @@
 //! A plugin: it exports the functions of the world in `wit`.
+//!
+//! Requests and settings are in `bellwether_guest::system`. `eprintln!` logs.
 
 use bellwether_guest::blocking::{Cache, Lock, LockOptions, Result};
 
@@ -15,6 +17,7 @@ impl bindings::Guest for Plugin {
 }
 
 bindings::export!(Plugin with_types_in bindings);
+bellwether_guest::check_exports!(Plugin, bindings);
 
 fn greeting(name: &str) -> Result<String> {
     // If the greeting is missing, one caller computes it and the others wait for it.
