@@ -32,11 +32,15 @@ interface types {
     record order { article: string }
     record point { x: u8 }
     variant note { text(string), nothing }
+    enum kind { food }
+    flags extras { express }
+    type cents = u64;
     type text = string;
     type orders = list<order>;
     type maybe = option<string>;
     type pair = tuple<string, u8>;
     find: func(a: text, b: orders, c: maybe, d: pair) -> orders;
+    mix: func(a: tuple<string, kind, extras, cents, option<point>, u8>, b: cents, c: option<point>, d: result<kind, text>);
 }
 world shop {
     use types.{order, point, note, text, maybe};
@@ -120,7 +124,7 @@ def test_build_follows_the_world(tmp_path: Path) -> None:
     assert built.returncode == 0 and "warning" not in built.stderr, built.stderr
     component = json.loads(built.stdout.splitlines()[-2])["filenames"][0]
     imports = run(project, BELLWETHER, "inspect", component)
-    assert "wasi:cli" in imports.stdout and "wasi:http" not in imports.stdout and "wasi:config" not in imports.stdout, imports
+    assert "sell" in imports.stdout and "wasi:http" not in imports.stdout and "wasi:config" not in imports.stdout, imports
 
     for file in [project / "src/lib.rs", *project.glob("wit/deps/*/world.wit")]:
         file.write_text(file.read_text().replace("sell", "send"))

@@ -12,7 +12,9 @@ impl platform::bindings::Guest for Plugin {
     fn request(method: String, url: String, size: u32, seconds: u64) -> String {
         let request = Request::builder().method(method.as_str()).uri(url).body(vec![b'x'; size as usize]).unwrap();
         match send_within(request, Duration::from_secs(seconds)) {
-            Ok(response) => format!("{} {} {:?}", response.status().as_u16(), response.body().len(), response.headers()["target"]),
+            Ok(response) => {
+                format!("{} {} {:?}", response.status().as_u16(), response.body().len(), response.headers()["target"])
+            }
             Err(why) => why.to_string(),
         }
     }

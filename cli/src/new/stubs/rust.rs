@@ -177,7 +177,7 @@ impl<'a> Writer<'a> {
     /// A line of `platform_functions!`.
     fn wrapper(&mut self, function: &Function<'_>, name: &str) -> String {
         let params: Vec<_> =
-            params(function).map(|param| format!("{}: {}", snake(&param.name), self.borrowed(param.ty))).collect();
+            params(function).map(|param| format!("{}: {}", snake(&param.name), self.parameter(param.ty))).collect();
         let result = function.wit.result.map(|ty| format!(" -> {}", self.ty(ty))).unwrap_or_default();
         format!("{}fn {name}({}){result} = {};\n", comment(&function.wit.docs, "///"), params.join(", "), self.binding(function))
     }
@@ -187,14 +187,20 @@ impl<'a> Writer<'a> {
         format!("{}::{}", self.module(function.interface.map_or(Home::World, Home::Import)), snake(&function.wit.name))
     }
 
-    /// A plain type as the parameter of an import. What has memory of its own is borrowed, at the first list or named type.
-    fn borrowed(&mut self, ty: Type) -> String {
+    /// A plain type as the parameter of an import. It is borrowed if it contains a list or a string.
+    fn parameter(&mut self, ty: Type) -> String {
         let world = self.world;
         let is_list = |ty| world.dealias(ty) == Type::String || matches!(world.kind(ty), Some(TypeDefKind::List(_)));
+        if world.contains(ty, &is_list) { self.borrowed(ty) } else { self.ty(ty) }
+    }
+
+    /// The outermost lists, strings and named types become references.
+    fn borrowed(&mut self, ty: Type) -> String {
+        let world = self.world;
         let is_named = matches!(ty, Type::Id(id) if world.resolve.types[id].name.is_some());
         match world.kind(ty) {
-            _ if !world.contains(ty, &is_list) => self.ty(ty),
-            None => "&str".to_owned(),
+            None if world.dealias(ty) == Type::String => "&str".to_owned(),
+            None if !is_named => self.ty(ty),
             Some(TypeDefKind::List(item)) => format!("&[{}]", self.ty(*item)),
             Some(TypeDefKind::Option(inner)) if !is_named => format!("Option<{}>", self.borrowed(*inner)),
             Some(TypeDefKind::Result(result)) if !is_named => {
