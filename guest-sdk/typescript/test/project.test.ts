@@ -78,6 +78,22 @@ test("build explains an async export as `bellwether new` does", (t) => {
   }
 });
 
+test("copy of the WIT has no imports of wasi:http, unless the code uses their bindings", (t) => {
+  const http = `package wasi:http@0.2.2 {
+    interface outgoing-handler { handle: func(); }
+    world imports { @since(version = 0.2.0) import outgoing-handler; }
+  }`;
+  const world = "world plugin { import wasi:http/outgoing-handler@0.2.2; include wasi:http/imports@0.2.2; import types; }";
+  const options = 'import options from "./bundle.mjs"; export default { ...options, input: `${process.cwd()}/src/component.ts`, output: { dir: "out" } };';
+  const raw = 'import { handle } from "wasi:http/outgoing-handler@0.2.2"; export const load = () => handle();';
+  for (const [code, isKept] of [["export const load = fetch;", false], [raw, true]] as const) {
+    const run = project(t, `interface types { list-all: func(); }\n${world}\n${http}`, { "src/component.ts": code, "own.mjs": options });
+    const shown = run("rolldown --config own.mjs && jco guest-types build/wit --quiet --world-name plugin --out-dir out && cat out/*.d.ts");
+    assert.match(shown, /import my:shop\/types/);
+    assert.equal(shown.includes("// import wasi:http/"), isKept, shown);
+  }
+});
+
 test("bundler keeps wasi:http only for code that names `fetch`", async (t) => {
   // These modules find files by their own paths, so they cannot be a part of this bundle.
   const load = (name: string) => import(name);

@@ -21,8 +21,9 @@ function $lower64(type, min, max, value) {
 const MARK = 'contentGlobal[Symbol.for("bellwether.repairedBindings")] = true;\n';
 
 const NO_HTTP =
-  "`fetch` needs wasi:http, which this component does not import: remove `--disable http` from the script `build` in package.json, " +
-  "or `optionalHttp` from bundle.mjs, and let the platform allow the server, as with `--allow HOST`. A stage cannot send requests.";
+  "`fetch` needs wasi:http, which this component does not import: write `fetch` or `globalThis.fetch` so that the build finds it, " +
+  "remove `--disable http` if the script `build` in package.json has it, and let the platform allow the server, as with `--allow HOST`. " +
+  "A stage cannot send requests.";
 
 /**
  * @param {string} source

@@ -6,6 +6,7 @@ import { URL, fileURLToPath } from "node:url";
 
 import { findFetch } from "./optional-http.mjs";
 import { recordSourceLines } from "./source-lines.mjs";
+import { copyWit } from "./wit-copy.mjs";
 import { readTypes } from "./world.mjs";
 
 export { cacheEngine } from "./engine.mjs";
@@ -13,7 +14,7 @@ export { testOptions } from "./tests.mjs";
 
 /**
  * The options of the bundler, for the world whose types `jco guest-types` has written into `types`. With `optionalHttp` and `cacheEngine`, the
- * component imports wasi:http only if its code uses it.
+ * component imports wasi:http only if its code uses it. That option also writes `build/wit`.
  */
 export function bundleOptions({ optionalHttp = false } = {}) {
   const { modules, world } = readTypes("types");
@@ -39,7 +40,7 @@ export function bundleOptions({ optionalHttp = false } = {}) {
       // A stage has no timers and no requests.
       importFirst(fileURLToPath(new URL(`../engine/${isStage ? "crypto" : "index"}.ts`, import.meta.url))),
       !hasEnvironment && warnOfEnvironment(),
-      optionalHttp && findFetch(),
+      optionalHttp && [findFetch(), copyWit()],
       recordSourceLines(),
       keepBundle(resolve("build/component.js")),
     ],

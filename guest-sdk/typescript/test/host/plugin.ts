@@ -75,7 +75,7 @@ test("two instances", async (t) => {
 test(HOST_DIFFERENCES.noHttp, async (t) => {
   const web = await startServer();
   t.after(web.stop);
-  assert.match(call(`load("${web.url}")`), /`optionalHttp` from bundle.mjs/);
+  assert.match(call(`load("${web.url}")`), /`fetch` needs wasi:http.*remove `--disable http`/);
 });
 
 test("plugin imports wasi:http only if it names `fetch`, and then sends", async (t) => {
