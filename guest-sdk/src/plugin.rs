@@ -27,7 +27,7 @@ macro_rules! platform_functions {
             #[cfg(target_family = "wasm")]
             return ($binding as fn($($type),*) $(-> $result)?)($($param),*);
             #[cfg(not(target_family = "wasm"))]
-            return ($crate::testing::import_answer::<self::$name>(::core::stringify!($name)).answer)($($param),*);
+            return ($crate::testing::import_answer::<$name>(::core::stringify!($name)).answer)($($param),*);
         }
 
         /// The answer of a test to the function of this name.

@@ -60,8 +60,8 @@ pub(super) fn generate(world: &World) -> Files {
     let imports = writer.imports("");
     let wrapped = wrapped_functions(world);
     let platform = platform_comment(world, "//", |function| {
-        let wrapper = wrapped.iter().find(|(other, _)| other.full_name() == function.full_name());
-        wrapper.map_or_else(|| writer.binding(function), |(_, name)| format!("platform::{name}"))
+        let found = wrapped.iter().find(|(other, _)| other.full_name() == function.full_name());
+        found.map_or_else(|| writer.binding(function), |(_, name)| format!("platform::{name}"))
     });
     let head = format!("{HEAD}\n{imports}use platform::bindings;\n{platform}\nmod platform;\n\nstruct Plugin;\n");
     vec![
@@ -75,8 +75,8 @@ pub(super) fn generate(world: &World) -> Files {
 fn wrapped_functions(world: &World) -> Vec<(Function<'_>, String)> {
     let (mut functions, mut names) = (platform_functions(world), Names::new(TYPES_AND_MODULES));
     functions.retain(|function| !function.wit.kind.is_async() && function.types().into_iter().all(|ty| world.is_plain(ty)));
-    let named = functions.into_iter().map(|function| (function, names.define(&function.full_name(), &snake(&function.name()))));
-    named.collect()
+    let pairs = functions.into_iter().map(|function| (function, names.define(&function.full_name(), &snake(&function.name()))));
+    pairs.collect()
 }
 
 fn platform_module(world: &World, wrapped: &[(Function<'_>, String)]) -> String {
