@@ -45,6 +45,7 @@ pub(super) struct ResolvedSettings<'a> {
 pub(super) struct Expiry {
     default: Option<Millis>,
     pinned: bool,
+    max: Option<Millis>,
     pub(super) rules: FreshnessRules,
 }
 
@@ -78,14 +79,17 @@ impl<'a> Policy<'a> {
         let near = self.choose(Pinned::Near, self.get(|it| it.near).unwrap_or(false), own.near, ToString::to_string)?;
         let rules = self.freshness_rules(own, former, herd, bare)?;
         let default = to_millis(expire)?;
-        rules.lifetime(default, 0)?;
+        let max = shorter(self.get(|it| it.max_expire).flatten(), own.max_expire.flatten());
+        let max = max.map(|time| Millis::new("max-expire", time)).transpose()?;
+        let expiry = Expiry { default, pinned: self.pins(Pinned::Expire), max, rules };
+        expiry.exact_lifetime(None)?;
         let rate = self.get(|it| it.rate);
         rate.map(Rate::check).transpose()?;
         let stage = |kind| {
             self.choose(Pinned::stage(kind), self.stage(kind).named(kind), own.chosen_stage(kind).cloned(), ToString::to_string)
         };
         Ok(ResolvedSettings {
-            expiry: Expiry { default, pinned: self.pins(Pinned::Expire), rules },
+            expiry,
             rate: RateSetting { default: rate, is_pinned: self.pins(Pinned::Rate) },
             update_timeout: self.complete(own, |it| it.update_timeout).unwrap_or(UPDATE_TIMEOUT),
             fills_in_background: self.complete(own, |it| it.fill_in_background).unwrap_or(false),
@@ -243,18 +247,20 @@ impl Expiry {
         Ok(self.rules.lifetime(self.expire(own)?, 0)?)
     }
 
-    /// The expiry, if the platform pins one.
-    pub(super) fn pinned(self) -> Option<Millis> {
-        self.default.filter(|_| self.pinned)
+    /// The longest expiry that a caller can get, and the setting that decides it.
+    pub(super) fn bound(self) -> Option<(Millis, &'static str)> {
+        let pinned = self.default.filter(|_| self.pinned).map(|time| (time, "the pinned `expire`"));
+        shorter(pinned, self.max.map(|time| (time, "`max_expire`")))
     }
 
     fn expire(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
-        let Some(own) = to_millis(own)? else { return Ok(self.default) };
-        if self.pinned && self.default != Some(own) {
+        let Some(own) = to_millis(own)? else { return Ok(shorter(self.default, self.max)) };
+        let expire = shorter(Some(own), self.max);
+        if self.pinned && shorter(self.default, self.max) != expire {
             let (pinned, wish) = (expiry_text(self.default()), expiry_text(Some(own.duration())));
             return Err(Denied::Pinned { part: Pinned::Expire.name(), pinned, wish }.into());
         }
-        Ok(Some(own))
+        Ok(expire)
     }
 
     /// The longest time for which the store keeps an entry that is set with this expiry; `None`: until it is deleted.
@@ -264,8 +270,13 @@ impl Expiry {
 
     /// The expiry of entries that are set without one.
     pub(super) fn default(self) -> Option<Duration> {
-        self.default.map(Millis::duration)
+        shorter(self.default, self.max).map(Millis::duration)
     }
+}
+
+/// `None` is a time without end.
+fn shorter<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
+    one.into_iter().chain(other).min()
 }
 
 fn to_millis(expire: Option<Duration>) -> Result<Option<Millis>, Invalid> {

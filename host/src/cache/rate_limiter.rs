@@ -41,7 +41,8 @@ impl Caches {
     /// the store.
     ///
     /// Each rate has its own keys, and all versions of the cache share them. They are no entries, but [`Cache::clear`] resets them.
-    /// A pinned expiry also ends the keys of a caller's own rate. That weakens a rate which refills more slowly, and the log says so.
+    /// A pinned expiry or `max_expire` also ends the keys of a caller's own rate. That weakens a rate which refills more slowly, and
+    /// the log says so.
     ///
     /// # Errors
     /// [`Error::Invalid`] for an invalid name, and for a rate that is invalid or missing. [`Error::Denied`] if the platform pins another rate.
@@ -64,20 +65,20 @@ impl Cache {
         }
         let rate = own.or(default).ok_or(Invalid::Rate { why: "is missing: give one, or set `rate` for this cache" })?;
         let (is_own, rate) = (Some(rate) != default, rate.check()?);
-        let max_kept = self.inner.expiry.pinned().filter(|pinned| is_own && pinned.duration() < rate.refill_time());
-        if let Some(pinned) = max_kept
+        let bound = self.inner.expiry.bound().filter(|(most, _)| is_own && most.duration() < rate.refill_time());
+        if let Some((most, setting)) = bound
             && self.inner.warnings.weakened_rates.is_first(self.name())
         {
             tracing::warn!(
                 tenant = self.tenant(),
                 cache = self.name(),
-                expire = ?pinned.duration(),
+                expire = ?most.duration(),
                 refill = ?rate.refill_time(),
-                "the pinned `expire` weakens a rate limit, because its keys expire before they are refilled: \
-                 give this cache the `rate`, or a longer `expire`"
+                "{setting} weakens a rate limit, because its keys expire before they are refilled: \
+                 give this cache the `rate`, or a longer time"
             );
         }
-        Ok(RateLimiter { cache: self.clone(), rate: CheckedRate { max_kept, ..rate } })
+        Ok(RateLimiter { cache: self.clone(), rate: CheckedRate { max_kept: bound.map(|(most, _)| most), ..rate } })
     }
 }
 

@@ -43,6 +43,7 @@ pub(crate) const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 #[allow(clippy::option_option, reason = "a setting is left out, turned off, or has a value")]
 pub struct CacheSettings {
     pub(crate) expire: Option<Option<Duration>>,
+    pub(crate) max_expire: Option<Option<Duration>>,
     pub(crate) herd: Option<Option<Herd>>,
     pub(crate) near: Option<bool>,
     pub(crate) identity: Option<StageChoice>,
@@ -78,7 +79,8 @@ pub struct CacheSettings {
 pub enum Pinned {
     /// [`CacheSettings::herd`].
     Herd,
-    /// [`CacheSettings::expire`], also for entries that are set with an expiry of their own.
+    /// [`CacheSettings::expire`], also for entries that are set with an expiry of their own. [`CacheSettings::max_expire`] allows
+    /// shorter ones.
     Expire,
     /// [`CacheSettings::near`].
     Near,
@@ -129,6 +131,14 @@ impl CacheSettings {
     /// are deleted.
     pub fn expire(self, expire: impl Into<Option<Duration>>) -> Self {
         Self { expire: Some(expire.into()), ..self }
+    }
+
+    /// The longest expiry of an entry. A longer one, or none, is shortened to this, and a shorter one stays. Callers and guests cannot
+    /// raise the platform's. `None`, the default: no limit.
+    ///
+    /// Herd protection keeps a stale value beyond its expiry, so [pin](Self::pin) that too if the time has to bound an entry's life.
+    pub fn max_expire(self, most: impl Into<Option<Duration>>) -> Self {
+        Self { max_expire: Some(most.into()), ..self }
     }
 
     /// Serves a stale value for a while after its expiry, while one reader computes a fresh one. `None`, the default: no herd
@@ -314,6 +324,7 @@ impl CacheSettings {
     pub(crate) fn or(self, earlier: Self) -> Self {
         Self {
             expire: self.expire.or(earlier.expire),
+            max_expire: self.max_expire.or(earlier.max_expire),
             herd: self.herd.or(earlier.herd),
             near: self.near.or(earlier.near),
             identity: self.identity.or(earlier.identity),

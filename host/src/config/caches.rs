@@ -71,6 +71,7 @@ pub(super) fn settings_of_one(own: &OwnCache, cache: &file::Cache) -> Result<Cac
     // These come from `[cache]` now, so that they stay if a program replaces the settings of all caches.
     let own = OwnCache {
         expire: own.expire.or(all.expire),
+        max_expire: own.max_expire.or(all.max_expire),
         jitter: own.jitter.or(all.jitter),
         pin: own.pin.clone().or(all.pin),
         herd: own.herd.or(enveloped.herd),
@@ -117,6 +118,7 @@ fn settings(cache: &file::Cache) -> OwnCache {
         version: cache.version.clone(),
         herd: cache.herd,
         expire: cache.expire,
+        max_expire: cache.max_expire,
         jitter: cache.jitter,
         refresh_ahead: cache.refresh_ahead,
         stale_if_error: cache.stale_if_error,
@@ -158,6 +160,7 @@ fn convert(given: &OwnCache) -> CacheSettings {
     let herd = |herd: file::Herd| Herd { herd_timeout: herd.timeout.0, extend_timeout: herd.extend_timeout.0 };
     let settings = CacheSettings {
         expire: time(given.expire),
+        max_expire: time(given.max_expire),
         herd: given.herd.map(|given| given.0.map(herd)),
         near: given.near,
         identity: stage(&given.identity),

@@ -127,6 +127,8 @@ pub(super) struct Cache {
     pub(super) herd: Option<OrNone<Herd>>,
     /// How long entries live that have no expiry of their own. By default they stay until they are deleted.
     pub(super) expire: Option<OrNone<Time>>,
+    /// The longest expiry of an entry. A longer one, or none, is shortened to this. By default there is no limit.
+    pub(super) max_expire: Option<OrNone<Time>>,
     /// Entries expire earlier by a random part of up to this percentage, so that they do not all expire at once.
     pub(super) jitter: Option<u8>,
     /// How early caches with herd protection refresh entries before they expire, in percent of the theoretical optimum.
@@ -205,6 +207,7 @@ pub(super) struct OwnCache {
     pub(super) version: Option<String>,
     pub(super) herd: Option<OrNone<Herd>>,
     pub(super) expire: Option<OrNone<Time>>,
+    pub(super) max_expire: Option<OrNone<Time>>,
     pub(super) jitter: Option<u8>,
     pub(super) refresh_ahead: Option<u16>,
     pub(super) stale_if_error: Option<OrNone<Time>>,

@@ -31,7 +31,18 @@ fn config_sample_shows_the_defaults() {
     };
     remove(&mut trimmed, "store", &["holder"]);
     remove(&mut trimmed, "http", &["route", "caches"]);
-    let cache = ["herd", "expire", "stale_if_error", "failures", "identity", "serializer", "compressor", "near", "in_metrics"];
+    let cache = [
+        "herd",
+        "expire",
+        "max_expire",
+        "stale_if_error",
+        "failures",
+        "identity",
+        "serializer",
+        "compressor",
+        "near",
+        "in_metrics",
+    ];
     remove(&mut trimmed, "cache", &cache);
     remove(&mut trimmed, "guest", &["locks", "lock_classes", "caches", "deadline", "processor_time", "write_bytes", "directory"]);
     let guest = trimmed.get_mut("guest").unwrap().as_table_mut().unwrap();

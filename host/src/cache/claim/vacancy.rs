@@ -327,14 +327,13 @@ impl Vacancy {
     /// Reports that the value cannot be computed, and why, so that nobody tries again for `expire`. Meanwhile, other callers get
     /// the stale value if there is one that was not invalidated by a tag. Otherwise lookups get the text, of which at most 1 KiB
     /// is stored, and other reads find nothing. Returns false if the entry was deleted or set meanwhile, or if a tag was
-    /// invalidated. The failure has the tags of the lookup, and lasts at most as long as a pinned expiry.
+    /// invalidated. The failure has the tags of the lookup, and lasts at most as long as a pinned expiry or `max_expire`.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a time of under 1 ms, [`Error::Unavailable`], [`Error::Limit`] if the store is full.
     pub async fn fail(&self, why: &str, expire: Duration) -> Result<bool, Error> {
-        let pinned = self.cache.inner.expiry.pinned();
         let retry_after = Millis::new("expire", expire)?;
-        let retry_after = pinned.filter(|pinned| pinned.duration() < expire).unwrap_or(retry_after);
+        let retry_after = self.cache.inner.expiry.bound().map_or(retry_after, |(most, _)| most.min(retry_after));
         self.share_failure(why);
         let Some(lease) = self.lease.as_ref().filter(|lease| !lease.has_ended()) else { return Ok(false) };
         let has_stale = self.stale_entry().await?.is_some();

@@ -2,6 +2,7 @@
 
 use super::*;
 
+const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_mins(1);
 
 fn pages(platform: CacheSettings) -> CacheBuilder {
@@ -87,6 +88,36 @@ async fn pinned_expiry_applies_to_every_entry() {
     cache.set("a", &1, Some(MINUTE)).await.unwrap();
     let denied = cache.set("a", &1, Some(2 * MINUTE)).await;
     assert!(matches!(denied, Err(Error::Denied(Denied::Pinned { part: "expire", .. }))), "{denied:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn max_expire_shortens_every_write_and_keeps_shorter_times() {
+    let own = CacheSettings::default().expire(None).max_expire(9 * MINUTE);
+    let cache = pages(CacheSettings::default().max_expire(MINUTE)).settings(own).open().unwrap();
+    assert_eq!(cache.expire(), Some(MINUTE));
+    cache.set("short", &1, Some(SECOND)).await.unwrap();
+    cache.set("long", &1, Some(2 * MINUTE)).await.unwrap();
+    cache.set("touched", &1, Some(SECOND)).await.unwrap();
+    assert!(cache.touch("touched", Some(2 * MINUTE)).await.unwrap());
+    cache.increment("counted", 1, Some(2 * MINUTE)).await.unwrap();
+    cache.update("updated", |_: Option<u8>| 1).await.unwrap();
+    cache.get_or_insert_with("computed", || async { 1 }).await.unwrap();
+    let keys = ["short", "long", "touched", "counted", "updated", "computed"];
+    for (time, expected) in [(Duration::ZERO, &keys[..]), (MINUTE / 2, &keys[1..]), (MINUTE / 2, &[])] {
+        tokio::time::advance(time).await;
+        for key in keys {
+            assert_eq!(cache.get::<u8>(key).await.unwrap().is_some(), expected.contains(&key), "{key}");
+        }
+    }
+}
+
+#[test]
+fn max_expire_of_one_cache_replaces_that_of_all() {
+    let all = caches().with_defaults(CacheSettings::default().expire(2 * MINUTE).max_expire(MINUTE)).unwrap();
+    for (own, expected) in [(None, Ok(2 * MINUTE)), (Some(SECOND), Ok(SECOND)), (Some(Duration::ZERO), Err("max-expire"))] {
+        let opened = all.with_settings("pages", CacheSettings::default().max_expire(own)).unwrap().cache("pages").open();
+        assert_eq!(opened.map(|cache| cache.expire().unwrap()), expected.map_err(|what| Invalid::TooShort { what }.into()));
+    }
 }
 
 #[test]

@@ -271,8 +271,16 @@ async fn rate_limiter_checks_its_rate() {
 
 #[tokio::test(start_paused = true)]
 async fn rate_limiter_warns_once_that_a_pinned_expiry_weakens_it() {
-    let log = crate::telemetry::test_log::TestLog::install();
-    let settings = CacheSettings::default().rate(Rate::per_minute(2)).expire(5 * SECOND).pin([Pinned::Expire]);
+    check_weakened_rate(CacheSettings::default().expire(5 * SECOND).pin([Pinned::Expire]), "the pinned `expire` weakens").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rate_limiter_warns_once_that_max_expire_weakens_it() {
+    check_weakened_rate(CacheSettings::default().max_expire(5 * SECOND), "`max_expire` weakens").await;
+}
+
+async fn check_weakened_rate(bound: CacheSettings, warning: &str) {
+    let (log, settings) = (crate::telemetry::test_log::TestLog::install(), bound.rate(Rate::per_minute(2)));
     let caches = caches().with_settings("logins", settings).unwrap();
     let take = async |rate, cost| caches.rate_limiter("logins", rate).unwrap().take("k", cost).await.unwrap().allowed;
     assert!(take(None, 2).await && take(Some(Rate::per_second(1)), 1).await && log.take("weakens").is_empty());
@@ -281,7 +289,7 @@ async fn rate_limiter_warns_once_that_a_pinned_expiry_weakens_it() {
         advance(6 * SECOND).await;
     }
     assert!(!take(None, 1).await, "the platform's own rate is not weakened");
-    assert_eq!(log.take("weakens").len(), 1);
+    assert_eq!(log.take(warning).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
