@@ -1,11 +1,13 @@
 //! The options that give a guest parts of the machine.
 
+use bellwether::config::ConfiguredGuest;
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Directory;
 use bellwether::runtime::{AllowedHost, GuestPolicy};
 use clap::Args;
 
 use crate::failure::Failure;
+use crate::output;
 
 /// What a guest sees of the machine.
 #[derive(Default, Args)]
@@ -49,6 +51,20 @@ impl Rights {
     /// If a variable is to be copied that this program does not have.
     pub(crate) fn env(&self) -> Result<Vec<(String, String)>, Failure> {
         self.env.iter().map(|given| variable("--env", given)).collect()
+    }
+
+    /// Warns of options that replace the values of a guest's own table. `serve` gives its options to all guests.
+    pub(crate) fn warn_of_replaced(&self, guest: Option<&ConfiguredGuest>) {
+        let Some(guest) = guest else { return };
+        let (table, policy) = (guest.name(), guest.policy());
+        let env = self.env.iter().map(|given| given.split_once('=').map_or(given.as_str(), |(name, _)| name));
+        let env = env.filter(|name| policy.env.iter().any(|(own, _)| own == name)).map(|name| ("--env", "env", name));
+        let config = self.config_value.iter().filter(|(name, _)| policy.get_config(name).is_some());
+        for (option, field, name) in env.chain(config.map(|(name, _)| ("--config-value", "config", name.as_str()))) {
+            output::warn(&format!(
+                "{option} {name} replaces `guests.{table}.{field}.{name}`: leave the option out to keep that value"
+            ));
+        }
     }
 
     /// The policy of the configuration, extended by the options.

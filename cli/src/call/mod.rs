@@ -110,6 +110,7 @@ async fn load_and_call(settings: &Settings, runtime: &Runtime, options: &Options
     let configured = settings.guest(&options.component)?;
     let file = configured.as_ref().map_or(&*options.component, ConfiguredGuest::component);
     let source = run::source(file, configured.as_ref(), options.sha256)?;
+    options.rights.warn_of_replaced(configured.as_ref());
     let tenant =
         settings.tenant(runtime, file, configured.as_ref(), |policy| run::policy(policy, &options.rights, options.timeout))?;
     let component = tenant.fetch(source).await?;

@@ -52,6 +52,7 @@ impl Plan {
             let file = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
             let source = run::source(&file, configured.as_ref(), options.sha256)?.registries(registries.clone());
             let is_pinned = options.sha256.or(configured.as_ref().and_then(ConfiguredGuest::sha256)).is_some();
+            options.rights.warn_of_replaced(configured.as_ref());
             let policy = settings::policy_of(config, configured.as_ref());
             let limits = with_http_limits(policy.get_call_limits(), &http, options).http_concurrency(concurrency);
             let reuse = options.reuse.unwrap_or(policy.reuse);

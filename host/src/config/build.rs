@@ -215,7 +215,7 @@ fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Re
     ];
     match named.into_iter().find(|(_, given)| *given) {
         Some((field, _)) => Err(Refused::Field(field, WHY)),
-        None => policy_of(guest, resolve).map_err(|why| why.within("guest")),
+        None => policy_of("guest", guest, resolve).map_err(|why| why.within("guest")),
     }
 }
 
@@ -229,14 +229,15 @@ fn configured_guest(
         return Err(Refused::Field("component", "is missing: name the .wasm file of the guest"));
     };
     let digest = pin("sha256", guest.sha256.as_deref())?;
-    Ok(ConfiguredGuest::new(name, locate(component, registries, resolve)?, digest, policy_of(guest, resolve)?))
+    let component = locate(component, registries, resolve)?;
+    Ok(ConfiguredGuest::new(name, component, digest, policy_of(&format!("guests.{name}"), guest, resolve)?))
 }
 
 fn pin(field: &'static str, text: Option<&str>) -> Result<Option<ComponentDigest>, Refused> {
     text.map(str::parse).transpose().map_err(|_| Refused::Field(field, ComponentDigest::MALFORMED))
 }
 
-fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<GuestPolicy, Refused> {
+fn policy_of(table: &str, guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<GuestPolicy, Refused> {
     if guest.network && !guest.allow.is_empty() {
         return Err(Refused::Field("allow", "has no effect with `network = true`, which allows all hosts: keep one of them"));
     }
@@ -249,11 +250,14 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     for host in &guest.allow {
         policy = policy.allow(host.parse()?);
     }
-    for (name, value) in &guest.env {
-        policy = policy.env(name, value);
-    }
-    for (name, value) in &guest.config {
-        policy = policy.config(name, value);
+    let env: fn(_, _, _) -> _ = GuestPolicy::env;
+    for (field, values, set) in [("env", &guest.env, env), ("config", &guest.config, GuestPolicy::config)] {
+        for (name, value) in values {
+            match value.read(resolve) {
+                Ok(value) => policy = set(policy, name, value),
+                Err(why) => _ = policy.missing_secret.get_or_insert_with(|| (format!("`{table}.{field}.{name}`"), why)),
+            }
+        }
     }
     policy.keyring = keyring(guest.encryption.as_ref(), resolve)?;
     policy.reuse = guest.reuse.unwrap_or(policy.reuse);

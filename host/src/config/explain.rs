@@ -21,6 +21,11 @@ pub(super) fn parse_error(text: &str, why: &toml::de::Error) -> String {
         // The message would repeat the value, which can be secret.
         return format!("line {line}, column {column}: a setting has the wrong type: write `settings = {{ NAME = \"…\" }}`");
     }
+    if message.starts_with("invalid type")
+        && let Some(field) = guest_values(before.get(begin..).unwrap_or(written))
+    {
+        return format!("line {line}, column {column}: `{field}` has the wrong type: write `{field} = {{ NAME = \"…\" }}`");
+    }
     if let Some(remedy) = other_form(written, header, &message).or_else(|| similar_name(&message)) {
         let _ = write!(explained, ": {remedy}");
     }
@@ -31,6 +36,12 @@ pub(super) fn parse_error(text: &str, why: &toml::de::Error) -> String {
 fn has_stage_settings(written: &str, header: &str) -> bool {
     let is_stage = header.is_empty() || header.trim_start_matches(['[', ' ']).starts_with("stage");
     is_stage && (written.contains("settings") || header.contains("settings"))
+}
+
+/// `env` or `config`, if the value that follows this part of a line belongs to one of them.
+fn guest_values(before: &str) -> Option<&str> {
+    let key = before.rsplit_once('=')?.0.trim_end().rsplit(['.', ' ', '\t', '{', ',']).next()?.trim_matches(['"', '\'']);
+    ["env", "config"].contains(&key).then_some(key)
 }
 
 /// The right form of a table's header, if the table is written in another one. `written` is the line with the error, and `header` that of its

@@ -345,6 +345,15 @@ impl std::fmt::Debug for Setting {
     }
 }
 
+/// A text, or the file or the environment variable that has it.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, deny_unknown_fields, expecting = "expected a string in quotes, `{ file = \"…\" }` or `{ env = \"…\" }`")]
+pub(super) enum GuestValue {
+    Text(String),
+    File { file: PathBuf },
+    Variable { env: String },
+}
+
 /// Shows nothing, because its environment and its values for `wasi:config` can be secret.
 impl std::fmt::Debug for Guest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -376,15 +385,16 @@ pub(super) struct Guest {
     #[serde(default)]
     pub(super) network: bool,
     /// The hosts to which a guest may connect without `network`, each with a port or `*`, for example
-    /// `["api.example.com:443", "10.0.0.7:*"]`.
+    /// `["api.example.com:443", "10.0.0.7:*", "*.example.com:443"]`. A pattern reaches only public addresses, so `"*:*"` is the
+    /// public internet.
     #[serde(default)]
     pub(super) allow: Vec<String>,
-    /// The environment variables of a guest.
+    /// The environment variables of a guest. A secret can be `{ file = "…" }` or `{ env = "…" }`.
     #[serde(default)]
-    pub(super) env: BTreeMap<String, String>,
-    /// The values that a guest reads through `wasi:config`.
+    pub(super) env: BTreeMap<String, GuestValue>,
+    /// The values that a guest reads through `wasi:config`. A secret can be `{ file = "…" }` or `{ env = "…" }`.
     #[serde(default)]
-    pub(super) config: BTreeMap<String, String>,
+    pub(super) config: BTreeMap<String, GuestValue>,
     /// The directories that a guest can access. By default there are none.
     #[serde(default, rename = "directory")]
     pub(super) directories: Vec<Directory>,

@@ -47,6 +47,9 @@ pub struct Config {
 impl Config {
     /// Reads a file. Relative paths in it are relative to its directory.
     ///
+    /// It also reads the secrets of guests. A missing one is reported when a tenant is to get that guest's policy, so a tool that runs
+    /// no guest needs none.
+    ///
     /// # Errors
     /// [`Invalid::Config`] for a file that cannot be read or has invalid settings. The text names the place and the remedy.
     pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {

@@ -1,10 +1,11 @@
-//! The passwords to which a configuration refers.
+//! The secrets to which a configuration refers: the passwords of stores, and the values of guests.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use super::file::GuestValue;
 use crate::error::{Error, Invalid};
 use crate::store::StoreBuilder;
-use crate::store::address::{Credentials, CredentialsProvider, password_of};
+use crate::store::address::{Credentials, CredentialsProvider, password_of, read_password};
 
 /// Where to find a password.
 #[derive(Debug)]
@@ -29,17 +30,43 @@ impl Secret {
     fn provider(&self) -> Result<CredentialsProvider, Error> {
         Ok(match self {
             Self::Variable(name) => {
-                let refuse = |why: String| Error::from(Invalid::Config { what: format!("the environment variable {name}"), why });
-                let value = std::env::var(name).map_err(|why| match why {
-                    std::env::VarError::NotPresent => refuse("is not set: set it to the store's password".into()),
-                    // Its text would contain the password.
-                    std::env::VarError::NotUnicode(_) => refuse("is not UTF-8".into()),
-                })?;
-                Credentials::new(password_of(&value)).into()
+                let refuse = |why| Invalid::Config { what: format!("the environment variable {name}"), why };
+                Credentials::new(read_variable(name, "the store's password").map_err(refuse)?).into()
             }
             Self::File(path) => CredentialsProvider::password_file(path.clone()),
             Self::Command(words) => CredentialsProvider::password_command(words.clone()),
         })
+    }
+}
+
+impl GuestValue {
+    /// An error continues a sentence about its setting, and has no part of the value.
+    pub(super) fn read(&self, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<String, String> {
+        let (source, secret) = match self {
+            Self::Text(text) => return Ok(text.clone()),
+            Self::Variable { env } => (format!("the environment variable {env}"), read_variable(env, "the value")),
+            Self::File { file } => {
+                let file = resolve(file);
+                // A pipe would block every command that reads the configuration.
+                let is_special = file.metadata().is_ok_and(|found| !found.is_file());
+                let secret = if is_special { Err("is no regular file: name one".to_owned()) } else { read_password(&file) };
+                (format!("the file {}", file.display()), secret)
+            }
+        };
+        // Anybody could sign with an empty key.
+        secret
+            .and_then(|secret| if secret.is_empty() { Err("is empty: put the value there".to_owned()) } else { Ok(secret) })
+            .map_err(|why| format!("comes from {source}, which {why}"))
+    }
+}
+
+/// The secret in a variable. An error continues a sentence about the variable.
+fn read_variable(name: &str, what: &str) -> Result<String, String> {
+    match std::env::var(name) {
+        Ok(value) => Ok(password_of(&value).to_owned()),
+        Err(std::env::VarError::NotPresent) => Err(format!("is not set: set it to {what}")),
+        // Its text would contain the secret.
+        Err(std::env::VarError::NotUnicode(_)) => Err("is not UTF-8".to_owned()),
     }
 }
 

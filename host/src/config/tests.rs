@@ -271,6 +271,65 @@ fn config_has_guests_with_their_own_policies() {
     assert_eq!((limits.max_lease, limits.min_retry), (Duration::from_hours(1), Duration::from_secs(1)));
 }
 
+fn with_secret(folder: &Path, value: &str) -> Config {
+    let text = format!("version = 1\n[guests.shop]\ncomponent = 'a.wasm'\nenv.KEY = {value}\nconfig.key = {value}");
+    read(&text, "the configuration", folder).unwrap()
+}
+
+#[tokio::test]
+async fn config_reads_the_secrets_of_a_guest_and_reports_a_missing_one_for_its_tenant() {
+    let folder = std::env::temp_dir().join(format!("bellwether-secrets-{}", std::process::id()));
+    std::fs::create_dir_all(&folder).unwrap();
+    let utf16: Vec<_> = "\u{feff}s3cret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for saved in [&b"s3cret"[..], b"s3cret\n", b"\xef\xbb\xbfs3cret\r\n\r\n", &utf16] {
+        std::fs::write(folder.join("key"), saved).unwrap();
+        let config = with_secret(&folder, "{ file = 'key' }");
+        let policy = config.guest("shop").unwrap().policy();
+        assert_eq!((policy.env[0].1.as_str(), policy.get_config("key")), ("s3cret", Some("s3cret")));
+        assert!(!format!("{config:?}").contains("s3cret"));
+    }
+    let config = with_secret(&folder, "{ env = 'PATH' }");
+    assert_eq!(config.guest("shop").unwrap().policy().get_config("key"), std::env::var("PATH").ok().as_deref());
+
+    std::fs::write(folder.join("empty"), "\n").unwrap();
+    std::fs::write(folder.join("binary"), b"s3cret\xff").unwrap();
+    let runtime = crate::Runtime::builder().pooled_instances(0).build().await.unwrap();
+    let running = runtime.tenant("running", GuestPolicy::default()).unwrap();
+    for (value, cause) in [
+        ("{ file = 'absent' }", "absent, which cannot be read"),
+        ("{ file = 'empty' }", "is empty"),
+        ("{ file = 'binary' }", "is not UTF-8"),
+        ("{ file = '.' }", "is no regular file"),
+        ("{ env = 'BELLWETHER_NOT_SET' }", "BELLWETHER_NOT_SET, which is not set"),
+    ] {
+        let config = with_secret(&folder, value);
+        let guest = config.guest("shop").unwrap();
+        let policy = || guest.policy().clone().shared_prefix(false);
+        let added = [guest.tenant(&runtime), runtime.unlisted_tenant("a", policy()), running.with_policy(policy())];
+        for why in added.map(Result::unwrap_err).into_iter().chain([running.set_policy(policy()).unwrap_err()]) {
+            let why = why.to_string();
+            assert!(why.contains("`guests.shop.env.KEY`") && why.contains(cause) && !why.contains("s3cret"), "{why}");
+        }
+    }
+    std::fs::remove_dir_all(folder).unwrap();
+}
+
+#[test]
+fn config_does_not_repeat_a_malformed_value_of_a_guest() {
+    for line in [
+        "[guest]\nenv = 'KEY=47114711'",
+        "guest.config = 47114711",
+        "guest = { env = '47114711' }",
+        "[guest]\nenv = ['KEY=47114711']",
+        "[guest]\nenv = { KEY = 47114711 }",
+        "[guest.config]\nkey = { value = '47114711' }",
+        "[guest.config]\nkey = { file = '47114711', env = 'A' }",
+    ] {
+        let why = refusal(&format!("version = 1\n{line}"));
+        assert!(why.contains("line ") && why.contains("\"…\"") && !why.contains("4711"), "{why}");
+    }
+}
+
 #[test]
 fn config_quotas_are_those_of_a_tenant() {
     let text = r#"

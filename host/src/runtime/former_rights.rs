@@ -95,6 +95,7 @@ impl Default for GuestPolicy {
         let call_limits @ CallLimits { output, write_bytes, lock_names, max_lease, min_retry, .. } = CallLimits::default();
         Self {
             keyring: None,
+            missing_secret: None,
             grant: Grant::default(),
             hosts: Vec::new(),
             env: Vec::new(),

@@ -5,11 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::allowed_host::AllowedHost;
 use super::former_rights::GuestLimits;
 use super::run::GuestRun;
-use super::wasi::network::AllowedHost;
 use crate::account::TenantQuotas;
 use crate::cache::encryption::Keyring;
+use crate::error::Invalid;
 use crate::guest::{CallLimits, Grant};
 
 /// What the guests of a [tenant](super::Runtime::tenant) may do, and how much they may use.
@@ -52,6 +53,8 @@ pub struct GuestPolicy {
     pub shared_prefix: bool,
     pub(crate) call_limits: CallLimits,
     pub(crate) keyring: Option<Keyring>,
+    /// A setting whose secret could not be read with its configuration, and why.
+    pub(crate) missing_secret: Option<(String, String)>,
     // Released programs read and write these parts of the limits as fields.
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
@@ -96,6 +99,12 @@ impl GuestPolicy {
     pub fn config(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         Arc::make_mut(&mut self.config).insert(name.into(), value.into());
         self
+    }
+
+    /// The value that the guest reads through `wasi:config` under this name.
+    #[must_use]
+    pub fn get_config(&self, name: &str) -> Option<&str> {
+        self.config.get(name).map(String::as_str)
     }
 
     /// Sets the start of the names of its locks and caches. No tenant's [`Prefix`](crate::Prefix) may be the start of another's.
@@ -151,6 +160,11 @@ impl GuestPolicy {
     #[must_use]
     pub fn get_encryption(&self) -> Option<&Keyring> {
         self.keyring.as_ref()
+    }
+
+    /// A guest must not start without one of its secrets.
+    pub(super) fn check_secrets(&self) -> Result<(), Invalid> {
+        self.missing_secret.clone().map_or(Ok(()), |(what, why)| Err(Invalid::Config { what, why }))
     }
 
     /// The policy of one run, which can add to the environment.

@@ -127,6 +127,28 @@ fn reload_applies_routes_guests_and_quotas_and_keeps_what_is_unchanged() {
 }
 
 #[test]
+fn reload_reads_a_secret_again_and_goes_on_without_it() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "first-s3cret\n").unwrap();
+    let own = format!("reuse = 100\nconfig.key = {{ file = {:?} }}\nenv.LANG = \"own-s3cret\"", file.path().to_str().unwrap());
+    let config = guest("shop", &own) + &guest("other", "");
+    let server = Reloading::start(&config, &["-vv", "--env", "LANG=C", "--env", "TZ=UTC"]);
+    assert!(server.get("shop", "/config/key").starts_with("Some(\"first-s3cret\")"));
+    assert_eq!(server.get("other", "/config/key"), "None []");
+
+    fs::write(&file, "second-s3cret\r\n").unwrap();
+    let notes = server.reload(&config);
+    assert!(notes.matches(" replaces ").count() == 1 && notes.contains("--env LANG replaces `guests.shop.env.LANG`"), "{notes}");
+    assert!(server.get("shop", "/config/key").starts_with("Some(\"second-s3cret\")"));
+
+    drop(file);
+    let refused = server.try_reload(&config);
+    assert!(refused.contains("`guests.shop.config.key`") && refused.contains("cannot be read"), "{refused}");
+    assert!(server.get("shop", "/config/key").starts_with("Some(\"second-s3cret\")"));
+    assert!(!(notes + &refused).contains("s3cret"));
+}
+
+#[test]
 fn reload_lets_requests_keep_their_locks_and_their_build() {
     let (redis, holder) = (redis(), |name: &str| guest(name, &format!("prefix = \"{name}:\"")));
     let config = holder("same") + &holder("gone") + &holder("rebuilt");

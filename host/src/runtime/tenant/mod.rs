@@ -102,6 +102,7 @@ impl Runtime {
         let (id, mut policy) = (id.as_ref(), self.inner.former_rights.limit(policy));
         check_name("tenant id", id)?;
         policy.tenant_quotas.check(id)?;
+        policy.check_secrets()?;
         policy.keyring.as_ref().map(Keyring::keys).transpose()?;
         if policy.prefix.is_empty() && !policy.shared_prefix {
             policy.prefix = format!("tenant:{}:", escape(id));
@@ -174,6 +175,7 @@ impl Tenant {
     pub(crate) fn unlisted(runtime: &Arc<Inner>, id: &str, name: &str, policy: GuestPolicy) -> Result<Self, Error> {
         let quotas = policy.tenant_quotas.clone();
         quotas.check(id)?;
+        policy.check_secrets()?;
         policy.keyring.as_ref().map(Keyring::keys).transpose()?;
         let (is_metered, prefix) = (quotas != TenantQuotas::default(), whole_prefix(runtime, &policy)?);
         Ok(Self::new(runtime, Account::new(id, quotas, is_metered, None), name, policy, prefix, false))
@@ -289,6 +291,7 @@ impl Tenant {
 
     /// Checks and completes a new policy of the tenant itself.
     fn policy_of_all_guests(&self, policy: GuestPolicy) -> Result<GuestPolicy, Error> {
+        policy.check_secrets()?;
         let current = self.state.policy();
         let fixed = "cannot be changed, because its data is under its prefix: keep it, or add another tenant";
         if !policy.prefix.is_empty() && policy.prefix != current.prefix {
@@ -307,6 +310,7 @@ impl Tenant {
 
     /// The same for a policy that only some guests have.
     fn policy_of_some_guests(&self, policy: GuestPolicy) -> Result<GuestPolicy, Error> {
+        policy.check_secrets()?;
         let GuestPolicy { prefix, tenant_quotas, shared_prefix, .. } = &*self.state.policy();
         let why = "is the same for all its guests: leave it out of the guest's policy, or add another tenant";
         if !policy.prefix.is_empty() && policy.prefix != *prefix {
