@@ -28,7 +28,8 @@ pub(crate) struct Rights {
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = |given: &str| variable("--config-value", given).map_err(|why| why.to_string()))]
     config_value: Vec<(String, String)>,
 
-    /// Lets the guest connect to a host by TCP or HTTP, and look up its name. PORT can be `*`.
+    /// Lets the guest connect to a host by TCP or HTTP, and look up its name. PORT can be `*`. A HOST such as `*.example.com`
+    /// reaches only public addresses, so `*:*` is the public internet.
     #[arg(long, value_name = "HOST:PORT", value_parser = allowed_host)]
     allow: Vec<AllowedHost>,
 

@@ -58,6 +58,17 @@ fn deadline_names_the_entry_that_a_plugin_waited_for() {
 }
 
 #[test]
+fn deadline_names_the_upstream_that_a_guest_waited_for() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let upstream = silent.local_addr().unwrap().to_string();
+    let said = |commands: &str| {
+        on("memory:", &["run", &built("test-any-kind"), "--allow", &upstream, "--timeout", "3s", "--", commands]).failed(124)
+    };
+    assert_says(&said(&format!("fetch {upstream}")), &[&format!("waited for a response of {upstream}"), "did not end within 3s"]);
+    assert!(!said("sleep").contains("waited for a response"));
+}
+
+#[test]
 fn deadline_tells_a_sleep_from_a_loop() {
     assert_says(&plugin("memory:", &[r#"misbehave("sleep")"#]).failed(124), &["waiting for the host", "::sleep"]);
 }

@@ -61,6 +61,8 @@ pub struct RuntimeBuilder {
     uses_proxies: bool,
     #[cfg(feature = "http")]
     trace_headers: Option<super::http::TraceHeaders>,
+    #[cfg(feature = "http")]
+    outgoing_http_layer: Option<super::http::PlatformLayer>,
     tenants_in_metrics: usize,
 }
 
@@ -117,6 +119,8 @@ impl Default for RuntimeBuilder {
             uses_proxies: false,
             #[cfg(feature = "http")]
             trace_headers: None,
+            #[cfg(feature = "http")]
+            outgoing_http_layer: None,
             tenants_in_metrics: 0,
         }
     }
@@ -275,6 +279,39 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Puts a tower layer around the HTTP requests of all guests. It can add a credential that the guest never sees, refuse a
+    /// request, or answer it. Each request has its [`Caller`](super::Caller) among its extensions.
+    ///
+    /// The layer gets only requests to hosts that the guest's policy allows, and no TRACE or CONNECT. The guest's limits, time-outs and
+    /// deadline still apply. An [`OutgoingError`](super::OutgoingError) reaches the guest, and the text of any other error does not.
+    ///
+    /// ```
+    /// use bellwether::runtime::{Caller, OutgoingBody, Runtime};
+    ///
+    /// let name_tenant = tower::util::MapRequestLayer::new(|mut request: http::Request<OutgoingBody>| {
+    ///     if let Some(tenant) = request.extensions().get::<Caller>().and_then(|caller| caller.tenant().parse().ok()) {
+    ///         request.headers_mut().insert("x-tenant", tenant);
+    ///     }
+    ///     request
+    /// });
+    /// let builder = Runtime::builder().outgoing_http_layer(name_tenant);
+    /// ```
+    #[cfg(feature = "http")]
+    pub fn outgoing_http_layer<L, B>(mut self, layer: L) -> Self
+    where
+        L: tower_layer::Layer<super::OutgoingHttp, Service: Clone + Send + Sync + 'static>,
+        L::Service: tower_service::Service<
+                http::Request<super::OutgoingBody>,
+                Response = http::Response<B>,
+                Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+                Future: Send,
+            >,
+        B: http_body::Body<Data = bytes::Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+    {
+        self.outgoing_http_layer = Some(super::http::PlatformLayer::new(layer.layer(super::OutgoingHttp)));
+        self
+    }
+
     /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` ids get a label of their own, and all
     /// later ones share `other`. With 0, the default, there are no such metrics.
     pub fn tenants_in_metrics(mut self, max: usize) -> Self {
@@ -402,7 +439,7 @@ impl RuntimeBuilder {
                 slots: super::instance::slots::Slots::new(self.reserved_instances),
                 loader,
                 #[cfg(feature = "http")]
-                http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers)),
+                http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers, self.outgoing_http_layer)),
                 former_rights: self.former_rights,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,

@@ -27,6 +27,7 @@ use crate::lock::Locks;
 use crate::names::Prefix;
 use crate::store::Store;
 
+mod allowed_host;
 mod builder;
 mod call;
 mod error;
@@ -40,6 +41,7 @@ mod load;
 pub mod metrics;
 mod plugin;
 mod policy;
+mod public_address;
 mod run;
 mod stages;
 mod tenant;
@@ -50,6 +52,7 @@ pub use crate::component_info::{ComponentDigest, ComponentInfo, ComponentKind, L
 pub use crate::engine::compiler_process;
 pub use crate::guest::{CallLimits, Caller};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
+pub use allowed_host::AllowedHost;
 pub use builder::{RuntimeBuilder, StoreChoice};
 #[doc(hidden)]
 pub use call::call_macro;
@@ -60,7 +63,7 @@ pub use error::{GuestError, PlatformError};
 pub use former_rights::HttpLimits;
 pub use guest::Guest;
 #[cfg(feature = "http")]
-pub use http::{HttpGuest, ResponseBody};
+pub use http::{HttpGuest, OutgoingBody, OutgoingError, OutgoingHttp, ResponseBody};
 pub use instance::limits::GuestMeter;
 pub use instance::state::Host;
 pub use limiter::GuestLimiter;
@@ -72,7 +75,6 @@ pub use policy::GuestPolicy;
 pub use run::{ExitStatus, GuestRun, Input};
 pub use stages::{PreparedStages, StageOptions};
 pub use tenant::{Shutdown, Tenant};
-pub use wasi::network::AllowedHost;
 pub use wasi::output::{Capture, Output, OutputLine};
 
 #[doc(hidden)]

@@ -83,7 +83,7 @@ impl GuestPolicy {
         self
     }
 
-    /// Lets the guest connect to one more host.
+    /// Lets the guest connect to one more host, or to the public hosts of a pattern. `*:*` is the public internet.
     pub fn allow(mut self, host: AllowedHost) -> Self {
         self.hosts.push(host);
         self

@@ -10,6 +10,7 @@ use crate::account::turns::{CHAIN, Turns};
 use crate::guest::Caller;
 use crate::runtime::error::GuestError;
 use crate::runtime::load::Loaded;
+use crate::util::weak_set::WeakSet;
 
 tokio::task_local! {
     static CALL: Arc<CallContext>;
@@ -36,13 +37,15 @@ pub(crate) struct CallContext {
     loan: OnceLock<Arc<Turns>>,
     occupied: Weak<OccupiedTurn>,
     outer: Option<Arc<Self>>,
+    /// The hosts and ports of its open HTTP requests.
+    pub(crate) upstreams: WeakSet<str>,
 }
 
 impl CallContext {
     pub(super) fn new(loaded: &Loaded, outer: Option<Arc<Self>>, permits: &Permits, meters: Meters) -> Arc<Self> {
         let (caller, turns) = (Caller::new(loaded.account().id(), &loaded.name), Arc::clone(&loaded.tenant.state.calls));
         let occupied = permits.turn.as_ref().map_or_else(Weak::new, Arc::downgrade);
-        Arc::new(Self { caller, meters, turns, loan: OnceLock::new(), occupied, outer })
+        Arc::new(Self { caller, meters, turns, loan: OnceLock::new(), occupied, outer, upstreams: WeakSet::default() })
     }
 
     /// The turn of the nearest call that has one of `turns`.

@@ -48,6 +48,9 @@ const MAX_DEPTH: usize = 64;
 /// busy, and these come before all guests that compute.
 const REFUSING: Duration = Duration::from_millis(100);
 
+/// The most hosts that the log names for a missed deadline.
+const NAMED_UPSTREAMS: usize = 5;
+
 /// The right of guest code to run, and the parts of the policy that were read when it got that right.
 pub(crate) struct Call {
     context: Arc<CallContext>,
@@ -229,6 +232,25 @@ struct RunningCall<R> {
     /// Dropped after the instance, whose releases are then under way.
     call: Call,
     account: Arc<Account>,
+}
+
+/// The instance still has its requests at this time. [`GuestError::Deadline`] has no room for them, because programs name all its
+/// fields.
+impl<R> Drop for RunningCall<R> {
+    fn drop(&mut self) {
+        let mut upstreams = self.call.context.upstreams.members();
+        if !upstreams.is_empty() && self.call.deadline.is_some_and(Deadline::has_passed) {
+            upstreams.sort_unstable();
+            upstreams.dedup();
+            upstreams.truncate(NAMED_UPSTREAMS);
+            tracing::warn!(
+                tenant = self.account.label(),
+                guest = self.call.context.caller.guest(),
+                "a call has missed its deadline while it waited for a response of {}",
+                upstreams.join(" and ")
+            );
+        }
+    }
 }
 
 impl<R> Future for RunningCall<R> {

@@ -40,7 +40,7 @@ impl Deadline {
         GuestError::Deadline { guest: guest.to_owned(), deadline: self.limit }
     }
 
-    fn has_passed(self) -> bool {
+    pub(super) fn has_passed(self) -> bool {
         Instant::now() >= self.at
     }
 }

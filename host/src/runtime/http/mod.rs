@@ -71,7 +71,8 @@ use body::{LimitedBody, Progress};
 use handler::Handler;
 pub(super) use instance::add_to_linker;
 use instance::{Exchange, Instance};
-pub(super) use outgoing::{Connections, HttpClient, Outgoing, TraceHeaders};
+pub(super) use outgoing::{Connections, HttpClient, Outgoing, PlatformLayer, TraceHeaders};
+pub use outgoing::{OutgoingBody, OutgoingError, OutgoingHttp};
 
 /// How long a handler that responded with an error gets to end.
 const ENDING: Duration = Duration::from_secs(2);

@@ -153,7 +153,7 @@ impl Right for Option<AllowedHost> {
     }
 
     fn overlaps(&self, other: &Self) -> bool {
-        self.covers(other) || other.covers(self)
+        self.as_ref().zip(other.as_ref()).is_none_or(|(one, other)| one.overlaps(other))
     }
 }
 
@@ -259,7 +259,7 @@ mod tests {
         }
     }
 
-    const HOSTS: [&str; 4] = ["a.test:1", "a.test:2", "a.test:*", "b.test:1"];
+    const HOSTS: [&str; 7] = ["a.test:1", "a.test:2", "a.test:*", "b.test:1", "*:1", "*.test:*", "*.a.test:1"];
     const PATHS: [&str; 3] = ["/a", "/a/b", "/c"];
 
     /// What a policy allows, of a fixed list of attempts.

@@ -4,9 +4,7 @@
 //! lookups of allowed names, and remembers the answers: these are the addresses to which the guest may connect.
 
 use std::collections::{HashMap, HashSet};
-use std::fmt;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::str::FromStr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::FutureExt as _;
@@ -22,121 +20,10 @@ use wasmtime_wasi::p3::bindings::sockets::ip_name_lookup as p3;
 use wasmtime_wasi::p3::bindings::sockets::types;
 use wasmtime_wasi::sockets::{SocketAddrUse, WasiSocketsCtxView};
 
-use crate::error::{Error, Invalid};
+use crate::runtime::allowed_host::{AllowedHost, Host};
 use crate::runtime::instance::state;
 use crate::runtime::policy::GuestPolicy;
 use crate::runtime::tenant::LivePolicy;
-
-/// A host and a port to which a guest may connect by TCP: `api.example.com:443`, `10.0.0.7:*`, `[2001:db8::7]:8080`. The port `*` is any port.
-///
-/// A guest connects to an address, not to a name. It may connect to the addresses that it got by looking up an allowed name, for as long as it
-/// runs. So the DNS of that name decides which addresses the guest can reach, also inside of your network. And a guest can
-/// reach other names with the same address, as on a shared load balancer.
-///
-/// Other names cannot be looked up. A lookup of an allowed name tells its name servers that and when a guest asks.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AllowedHost {
-    host: Host,
-    /// `None` for any port.
-    port: Option<u16>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Host {
-    Name(String),
-    Address(IpAddr),
-}
-
-impl FromStr for AllowedHost {
-    type Err = Error;
-
-    /// Reads `HOST:PORT`.
-    ///
-    /// # Errors
-    /// [`Invalid::Config`] for any other text. It says what to write.
-    fn from_str(text: &str) -> Result<Self, Error> {
-        parse(text).map_err(|why| Invalid::Config { what: format!("the allowed host {text:?}"), why: why.to_owned() }.into())
-    }
-}
-
-fn parse(text: &str) -> Result<AllowedHost, &'static str> {
-    const PORT: &str = "has no port: write HOST:443, or HOST:* for any port";
-    if text.contains("://") || text.contains('/') {
-        return Err("is a URL or a path: write only its host and port, such as api.example.com:443");
-    }
-    if text.parse::<Ipv6Addr>().is_ok() {
-        return Err("is an IPv6 address without a port: write [ADDRESS]:443, or [ADDRESS]:* for any port");
-    }
-    let (host, port) = text.rsplit_once(':').ok_or(PORT)?;
-    let port = match port {
-        "" => return Err(PORT),
-        "*" => None,
-        port => match port.parse() {
-            Ok(0) | Err(_) => return Err("has no valid port: write a number from 1 to 65535, or * for any port"),
-            Ok(port) => Some(port),
-        },
-    };
-    let host = if let Some(address) = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-        let address = address.parse::<Ipv6Addr>().map_err(|_| "has no valid IPv6 address between [ and ]")?;
-        Host::Address(IpAddr::from(address).to_canonical())
-    } else if let Ok(address) = host.parse() {
-        Host::Address(address)
-    } else if host.contains('*') {
-        return Err(
-            "has a pattern, which would let a guest look up any name under it, and so send data to its name servers: list each name",
-        );
-    } else if is_name(host.strip_suffix('.').unwrap_or(host)) {
-        Host::Name(host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase())
-    } else {
-        return Err("has no valid host name: use letters, digits, `-`, `_` and `.`, and write other names in punycode (xn--…)");
-    };
-    Ok(AllowedHost { host, port })
-}
-
-fn is_name(host: &str) -> bool {
-    let is_label = |label: &str| {
-        !label.is_empty() && label.len() < 64 && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-    };
-    // A last label of digits would be an unusual form of an IPv4 address, such as 10.1.
-    let last = host.rsplit('.').next().unwrap_or_default();
-    host.len() < 255 && host.split('.').all(is_label) && !last.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-impl fmt::Display for AllowedHost {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.host {
-            Host::Name(name) => f.write_str(name)?,
-            Host::Address(IpAddr::V4(address)) => write!(f, "{address}")?,
-            Host::Address(IpAddr::V6(address)) => write!(f, "[{address}]")?,
-        }
-        match self.port {
-            None => f.write_str(":*"),
-            Some(port) => write!(f, ":{port}"),
-        }
-    }
-}
-
-impl AllowedHost {
-    /// Whether this is the host, given by name or address as in a URL, with that port.
-    #[cfg(feature = "http")]
-    pub(crate) fn is(&self, host: &str, port: u16) -> bool {
-        let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host).parse::<IpAddr>();
-        let same = match (&self.host, address) {
-            (Host::Address(own), Ok(address)) => *own == address.to_canonical(),
-            _ => self.has_name(host),
-        };
-        same && self.port.is_none_or(|own| own == port)
-    }
-
-    /// Whether this allows all that the other one does.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
-        self.host == other.host && (self.port.is_none() || self.port == other.port)
-    }
-
-    fn has_name(&self, name: &str) -> bool {
-        matches!(&self.host, Host::Name(own) if own.eq_ignore_ascii_case(name.strip_suffix('.').unwrap_or(name)))
-    }
-}
 
 /// The most lookups that one guest can have under way. Each of them occupies a thread.
 const LOOKUPS: usize = 8;
@@ -159,8 +46,8 @@ pub(crate) struct Sockets {
 
 #[derive(Debug, Default)]
 struct Reached {
-    /// The addresses that the guest has found, by their allowed names.
-    found: HashMap<String, HashSet<IpAddr>>,
+    /// The addresses that the guest has found, by their allowed names and patterns.
+    found: HashMap<Host, HashSet<IpAddr>>,
     /// The entries of policies that have allowed a connection.
     hosts: Vec<AllowedHost>,
     /// Whether a socket has needed the grant `network`.
@@ -168,24 +55,25 @@ struct Reached {
 }
 
 impl Reached {
-    /// Remembers an address of a name.
-    fn add(&mut self, policy: &GuestPolicy, name: &str, address: IpAddr) {
-        if let Some(AllowedHost { host: Host::Name(name), .. }) = policy.hosts.iter().find(|host| host.has_name(name))
-            && self.found.values().map(HashSet::len).sum::<usize>() < FOUND
-        {
-            self.found.entry(name.clone()).or_default().insert(address.to_canonical());
+    /// Remembers an address of a name. Returns whether the guest may learn it: a pattern does not show what is inside.
+    fn add(&mut self, policy: &GuestPolicy, name: &str, address: IpAddr) -> bool {
+        let mut is_shown = policy.grant.network || name.parse::<IpAddr>().is_ok();
+        let hosts = policy.hosts.iter().map(|allowed| &allowed.host);
+        for host in hosts.filter(|host| host.has_name(name) && host.reach().includes(address)) {
+            is_shown = true;
+            if !host.has_address(address) && self.found.values().map(HashSet::len).sum::<usize>() < FOUND {
+                self.found.entry(host.clone()).or_default().insert(address.to_canonical());
+            }
         }
+        is_shown
     }
 
     /// Decides about the use of an address, and remembers what has allowed it.
     fn permit(&mut self, policy: &GuestPolicy, address: SocketAddr, purpose: SocketAddrUse) -> bool {
         let ip = address.ip().to_canonical();
         let leads_there = |allowed: &&AllowedHost| {
-            allowed.port.is_none_or(|port| port == address.port())
-                && match &allowed.host {
-                    Host::Address(own) => *own == ip,
-                    Host::Name(name) => self.found.get(name).is_some_and(|found| found.contains(&ip)),
-                }
+            allowed.has_port(address.port())
+                && (allowed.host.has_address(ip) || self.found.get(&allowed.host).is_some_and(|found| found.contains(&ip)))
         };
         match (purpose, policy.hosts.iter().find(leads_there)) {
             // Each connect asks for this first. It does not let a guest listen.
@@ -221,8 +109,13 @@ impl Sockets {
         may_look_up(&self.policy.current(), name)
     }
 
-    fn add(&self, name: &str, address: IpAddr) {
-        self.with(|reached, policy| reached.add(policy, name, address));
+    /// See [`Reached::add`].
+    fn add(&self, name: &str, address: IpAddress) -> bool {
+        let address = match address {
+            IpAddress::Ipv4(bytes) => <[u8; 4]>::from(bytes).into(),
+            IpAddress::Ipv6(parts) => <[u16; 8]>::from(parts).into(),
+        };
+        self.with(|reached, policy| reached.add(policy, name, address))
     }
 
     /// See [`Reached::withdrawn`].
@@ -239,7 +132,7 @@ impl Sockets {
 
 /// An address is its own answer, without a lookup.
 fn may_look_up(policy: &GuestPolicy, name: &str) -> bool {
-    policy.grant.network || name.parse::<IpAddr>().is_ok() || policy.hosts.iter().any(|host| host.has_name(name))
+    policy.grant.network || name.parse::<IpAddr>().is_ok() || policy.hosts.iter().any(|allowed| allowed.host.has_name(name))
 }
 
 /// The network of one instance.
@@ -315,7 +208,7 @@ fn finish(mut lookup: ResolveAddressStream, turn: OwnedSemaphorePermit) -> JoinH
 }
 
 /// Looks a name up for WASI 0.3. It uses a lookup of WASI 0.2, because only that can outlive a cancelled call.
-async fn look_up(store: &Accessor<state::Host, HasLookups>, name: String) -> Result<Vec<types::IpAddress>, SocketError> {
+async fn look_up(store: &Accessor<state::Host, HasLookups>, name: String) -> Result<Vec<IpAddress>, SocketError> {
     let turn = store.with(|mut access| access.get().access.turns()).acquire_owned().await.map_err(SocketError::trap)?;
     let lookup = store.with(|mut access| {
         let mut sockets = access.get().sockets;
@@ -332,11 +225,7 @@ async fn look_up(store: &Accessor<state::Host, HasLookups>, name: String) -> Res
             || p2::HostResolveAddressStream::resolve_next_address(&mut sockets, Resource::new_borrow(stream.rep())).transpose();
         let found: Result<Vec<_>, SocketError> = std::iter::from_fn(next).collect();
         sockets.table.delete(stream)?;
-        let convert = |address| match address {
-            IpAddress::Ipv4(bytes) => types::IpAddress::Ipv4(bytes),
-            IpAddress::Ipv6(parts) => types::IpAddress::Ipv6(parts),
-        };
-        Ok(found?.into_iter().map(convert).collect())
+        found
     })
 }
 
@@ -378,18 +267,13 @@ impl p2::Host for Lookups<'_> {
 
 impl p2::HostResolveAddressStream for Lookups<'_> {
     fn resolve_next_address(&mut self, stream: Resource<ResolveAddressStream>) -> Result<Option<IpAddress>, SocketError> {
-        let name = self.access.streams.get(&stream.rep());
-        let address = self.sockets.resolve_next_address(stream)?;
-        if let (Some(allowed), Some((name, _)), Some(address)) = (&self.access.sockets, name, &address) {
-            allowed.add(
-                name,
-                match *address {
-                    IpAddress::Ipv4(bytes) => <[u8; 4]>::from(bytes).into(),
-                    IpAddress::Ipv6(parts) => <[u16; 8]>::from(parts).into(),
-                },
-            );
+        let allowed = self.access.sockets.as_ref().zip(self.access.streams.get(&stream.rep()));
+        loop {
+            let address = self.sockets.resolve_next_address(Resource::new_borrow(stream.rep()))?;
+            if allowed.zip(address).is_none_or(|((allowed, (name, _)), address)| allowed.add(name, address)) {
+                return Ok(address);
+            }
         }
-        Ok(address)
     }
 
     fn subscribe(&mut self, stream: Resource<ResolveAddressStream>) -> wasmtime::Result<Resource<Pollable>> {
@@ -421,25 +305,23 @@ impl p3::HostWithStore<state::Host> for HasLookups {
         if allowed.as_ref().is_some_and(|allowed| !allowed.has_name(&name)) {
             return Ok(Err(p3::ErrorCode::AccessDenied));
         }
-        let found = match look_up(store, name.clone()).await {
-            Ok(found) => Ok(found),
-            Err(why) => Err(match why.downcast()? {
-                ErrorCode::InvalidArgument => p3::ErrorCode::InvalidArgument,
-                ErrorCode::PermanentResolverFailure => p3::ErrorCode::PermanentResolverFailure,
-                _ => p3::ErrorCode::NameUnresolvable,
-            }),
+        let mut found = match look_up(store, name.clone()).await {
+            Ok(found) => found,
+            Err(why) => {
+                return Ok(Err(match why.downcast()? {
+                    ErrorCode::InvalidArgument => p3::ErrorCode::InvalidArgument,
+                    ErrorCode::PermanentResolverFailure => p3::ErrorCode::PermanentResolverFailure,
+                    _ => p3::ErrorCode::NameUnresolvable,
+                }));
+            }
         };
-        let Some(allowed) = allowed else { return Ok(found) };
-        for address in found.iter().flatten() {
-            allowed.add(
-                &name,
-                match *address {
-                    types::IpAddress::Ipv4(bytes) => <[u8; 4]>::from(bytes).into(),
-                    types::IpAddress::Ipv6(parts) => <[u16; 8]>::from(parts).into(),
-                },
-            );
-        }
-        Ok(found)
+        found.retain(|address| allowed.as_ref().is_none_or(|allowed| allowed.add(&name, *address)));
+        let convert = |address| match address {
+            IpAddress::Ipv4(bytes) => types::IpAddress::Ipv4(bytes),
+            IpAddress::Ipv6(parts) => types::IpAddress::Ipv6(parts),
+        };
+        // WASI 0.3 promises at least one address.
+        Ok(if found.is_empty() { Err(p3::ErrorCode::NameUnresolvable) } else { Ok(found.into_iter().map(convert).collect()) })
     }
 }
 
@@ -473,36 +355,6 @@ mod tests {
     }
 
     #[test]
-    fn allowed_host_is_a_name_or_an_address_with_a_port() {
-        for (text, shown) in [
-            ("API.example.com:443", "api.example.com:443"),
-            ("localhost:*", "localhost:*"),
-            ("10.0.0.7:80", "10.0.0.7:80"),
-            ("[2001:DB8::7]:8080", "[2001:db8::7]:8080"),
-            ("[::ffff:10.0.0.7]:80", "10.0.0.7:80"),
-        ] {
-            assert_eq!(text.parse::<AllowedHost>().unwrap().to_string(), shown);
-        }
-        for (text, remedy) in [
-            ("api.example.com", "HOST:443"),
-            ("api.example.com:", "HOST:443"),
-            ("https://api.example.com:443", "only its host and port"),
-            ("api.example.com:443/v1", "only its host and port"),
-            ("*.example.com:443", "list each name"),
-            ("api.example.com:https", "from 1 to 65535"),
-            ("api.example.com:0", "from 1 to 65535"),
-            ("::1", "[ADDRESS]:443"),
-            ("[10.0.0.7]:80", "IPv6"),
-            (":443", "host name"),
-            ("10.1:443", "host name"),
-            ("bücher.example:443", "punycode"),
-        ] {
-            let why = text.parse::<AllowedHost>().unwrap_err().to_string();
-            assert!(why.contains(text) && why.contains(remedy), "{why}");
-        }
-    }
-
-    #[test]
     fn allowed_addresses_are_those_of_looked_up_names() {
         let (policy, mut reached) = (allowing(&["api.example.com:80", "10.0.0.7:*"]), Reached::default());
         assert!(may_look_up(&policy, "API.example.com.") && may_look_up(&policy, "192.0.2.1"));
@@ -525,6 +377,28 @@ mod tests {
         assert!(!permits("10.0.0.7:9", SocketAddrUse::TcpBind));
         assert!(!permits("0.0.0.0:0", SocketAddrUse::TcpListen));
         assert!(!permits("10.0.0.7:9", SocketAddrUse::UdpSend));
+    }
+
+    #[test]
+    fn pattern_lets_sockets_find_and_reach_only_public_addresses() {
+        let address = |text: &str| text.parse::<SocketAddr>().unwrap();
+        let (public, unknown, inside) = (address("1.1.1.1:80"), address("8.8.8.8:80"), address("[::ffff:10.0.0.7]:80"));
+        for (pattern, has_any_name) in [("*.example.com:80", false), ("*:80", true)] {
+            let (policy, mut reached) = (allowing(&[pattern]), Reached::default());
+            assert_eq!((may_look_up(&policy, "a.example.com"), may_look_up(&policy, "other.test")), (true, has_any_name));
+            assert_eq!([public, inside].map(|found| reached.add(&policy, "a.example.com", found.ip())), [true, false]);
+            let permitted =
+                [public, unknown, inside, address("1.1.1.1:81")].map(|to| reached.permit(&policy, to, SocketAddrUse::TcpConnect));
+            assert_eq!(permitted, [true, has_any_name, false, false], "{pattern}");
+            assert!(!reached.permit(&policy, public, SocketAddrUse::UdpSend));
+            assert_eq!(
+                (reached.withdrawn(&allowing(&["*:*"])), reached.withdrawn(&allowing(&["*.test:80"])).is_some()),
+                (None, true)
+            );
+        }
+        let (both, mut reached) = (allowing(&["*.example.com:80", "a.example.com:81"]), Reached::default());
+        assert!(reached.add(&both, "a.example.com", inside.ip()) && !reached.permit(&both, inside, SocketAddrUse::TcpConnect));
+        assert!(reached.permit(&both, address("10.0.0.7:81"), SocketAddrUse::TcpConnect));
     }
 
     #[test]

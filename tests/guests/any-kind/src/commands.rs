@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bellwether_guest::blocking::{Cache, CacheOptions, Guard, Lock, LockOptions};
 use wasip2::http::outgoing_handler;
-use wasip2::http::types::{ErrorCode, Fields, IncomingResponse, OutgoingRequest, Scheme};
+use wasip2::http::types::{ErrorCode, Fields, IncomingResponse, Method, OutgoingRequest, Scheme};
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -86,6 +86,8 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
         ["write", path, text] => std::fs::write(path, text)?,
         ["connect", address] => drop(std::net::TcpStream::connect(address)?),
         ["fetch", address] => return Ok(fetch(address)?.status().to_string()),
+        ["trace", address] => drop(send(&Method::Trace, address)?),
+        ["keep-response", address] => forget(fetch(address)?),
         ["download", address, begun] => {
             let response = fetch(address)?;
             let body = response.consume().unwrap();
@@ -114,7 +116,12 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
 }
 
 fn fetch(address: &str) -> Result<IncomingResponse, ErrorCode> {
+    send(&Method::Get, address)
+}
+
+fn send(method: &Method, address: &str) -> Result<IncomingResponse, ErrorCode> {
     let request = OutgoingRequest::new(Fields::new());
+    request.set_method(method).unwrap();
     request.set_scheme(Some(&Scheme::Http)).unwrap();
     request.set_authority(Some(address)).unwrap();
     request.set_path_with_query(Some("/")).unwrap();

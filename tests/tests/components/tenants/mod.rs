@@ -9,6 +9,7 @@ mod imports;
 mod life_cycle;
 mod lock_classes;
 mod native;
+mod outgoing;
 mod output;
 mod overload;
 mod payers;

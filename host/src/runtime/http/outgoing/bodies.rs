@@ -9,12 +9,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::{OpenRequest, failure};
+use super::OpenRequest;
 
 /// How far the body of a request is sent.
 #[derive(Clone, Default)]
@@ -97,8 +96,8 @@ impl Drop for RequestBody {
     }
 }
 
-pub(super) struct ResponseBody {
-    body: Incoming,
+pub(super) struct ResponseBody<B> {
+    body: B,
     /// `None` after its end.
     open: Option<Arc<OpenRequest>>,
     between_bytes: Option<Duration>,
@@ -108,10 +107,10 @@ pub(super) struct ResponseBody {
     withdrawn: Option<BoxFuture<'static, Error>>,
 }
 
-impl ResponseBody {
+impl<B: Body<Data = Bytes, Error = Error> + Unpin + Send + 'static> ResponseBody<B> {
     /// `first_byte` is when its first byte is due. Without that, `between_bytes` applies to the first byte too.
     pub(super) fn wrap(
-        body: Incoming,
+        body: B,
         open: Arc<OpenRequest>,
         first_byte: Option<Instant>,
         between_bytes: Option<Duration>,
@@ -121,7 +120,7 @@ impl ResponseBody {
     }
 }
 
-impl Body for ResponseBody {
+impl<B: Body<Data = Bytes, Error = Error> + Unpin> Body for ResponseBody<B> {
     type Data = Bytes;
     type Error = Error;
 
@@ -132,7 +131,7 @@ impl Body for ResponseBody {
             if frame.is_none() {
                 (self.open, self.withdrawn) = (None, None);
             }
-            return Poll::Ready(frame.map(|frame| frame.map_err(|why| failure::code_of_body(&why))));
+            return Poll::Ready(frame);
         }
         if let Some(open) = self.open.clone() {
             let withdrawn = self.withdrawn.get_or_insert_with(|| Box::pin(async move { open.withdrawn().await }));

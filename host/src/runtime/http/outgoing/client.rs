@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use http::uri::Scheme;
 use http::{HeaderValue, Uri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
@@ -21,8 +21,10 @@ use tower_service::Service;
 use wasmtime_wasi_http::WasiBody;
 
 use super::connect_timeout::TimedConnector;
-use super::{REQUEST_BYTES, TraceHeaders};
+use super::resolver::{LookUp, Resolver, look_up};
+use super::{PlatformLayer, REQUEST_BYTES, TraceHeaders};
 use crate::account::{Account, Holding, charged};
+use crate::runtime::allowed_host::Reach;
 use crate::util::lock;
 
 /// The most unused connections of a tenant to one host.
@@ -44,8 +46,9 @@ pub(super) struct Pools {
 #[derive(Debug)]
 pub(crate) struct Connections {
     pub(super) account: Arc<Account>,
-    /// `None` before its first request, and after its removal.
-    pools: Mutex<Option<Arc<Pools>>>,
+    /// For each [`Reach`], so that a pattern gets no connection that an exact name has opened. `None` before the first request,
+    /// and after the tenant's removal.
+    pools: Mutex<[Option<Arc<Pools>>; 2]>,
 }
 
 impl Connections {
@@ -53,12 +56,15 @@ impl Connections {
         Arc::new(Self { account: Arc::clone(account), pools: Mutex::default() })
     }
 
-    /// `None` as [`HttpClient::connector`].
-    pub(super) fn pools(self: &Arc<Self>, client: &HttpClient) -> Option<Arc<Pools>> {
-        let (connector, mut kept) = (client.connector()?, lock(&self.pools));
-        if let Some(pools) = &*kept {
+    /// `None` as [`HttpClient::tls`].
+    pub(super) fn pools(self: &Arc<Self>, client: &HttpClient, reach: Reach) -> Option<Arc<Pools>> {
+        let (tls, mut all) = (client.tls()?, lock(&self.pools));
+        let kept = &mut all[usize::from(reach == Reach::Public)];
+        if let Some(pools) = kept {
             return Some(Arc::clone(pools));
         }
+        let connector = Connector { resolver: Resolver::new(reach, client.look_up), proxies: Arc::clone(&client.proxies) };
+        let connector = TimedConnector(HttpsConnector::from((connector, Arc::clone(tls))));
         let pool = |idle_connections| {
             Client::builder(TenantExecutor(Arc::clone(&self.account)))
                 .pool_timer(TokioTimer::new())
@@ -70,7 +76,7 @@ impl Connections {
                 .build(connector.clone())
         };
         let pools = Arc::clone(kept.insert(Arc::new(Pools { shared: pool(IDLE_CONNECTIONS), single_use: pool(0) })));
-        drop(kept);
+        drop(all);
         self.account.hold(self);
         Some(pools)
     }
@@ -78,7 +84,7 @@ impl Connections {
 
 impl Holding for Connections {
     fn close(&self) {
-        *lock(&self.pools) = None;
+        *lock(&self.pools) = [None, None];
     }
 }
 
@@ -95,32 +101,23 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for TenantE
 /// How the guests of a runtime connect.
 #[derive(Debug)]
 pub(crate) struct HttpClient {
-    proxies: Arc<Matcher>,
-    connector: OnceLock<Option<TlsConnector>>,
+    pub(super) proxies: Arc<Matcher>,
+    pub(super) look_up: LookUp,
+    tls: OnceLock<Option<Arc<rustls::ClientConfig>>>,
     pub(super) trace_headers: Option<TraceHeaders>,
+    pub(super) layer: Option<PlatformLayer>,
 }
 
 impl HttpClient {
     /// `uses_proxies`: whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` count.
-    pub(crate) fn new(uses_proxies: bool, trace_headers: Option<TraceHeaders>) -> Self {
-        Self {
-            proxies: Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build() }),
-            connector: OnceLock::new(),
-            trace_headers,
-        }
+    pub(crate) fn new(uses_proxies: bool, trace_headers: Option<TraceHeaders>, layer: Option<PlatformLayer>) -> Self {
+        let proxies = Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build() });
+        Self { proxies, look_up, tls: OnceLock::new(), trace_headers, layer }
     }
 
     /// `None` if the cryptography provider of the program supports no version of TLS.
-    fn connector(&self) -> Option<&TlsConnector> {
-        let build = || {
-            let mut tcp = HttpConnector::new();
-            tcp.enforce_http(false);
-            tcp.set_nodelay(true);
-            let connector = Connector { tcp, proxies: Arc::clone(&self.proxies) };
-            let https = HttpsConnectorBuilder::new().with_tls_config(tls()?).https_or_http().enable_all_versions();
-            Some(TimedConnector(https.wrap_connector(connector)))
-        };
-        self.connector.get_or_init(build).as_ref()
+    fn tls(&self) -> Option<&Arc<rustls::ClientConfig>> {
+        self.tls.get_or_init(tls).as_ref()
     }
 
     /// The credentials that a request has to show to its proxy. One in a tunnel has none, because they would reach its host.
@@ -130,10 +127,13 @@ impl HttpClient {
 }
 
 /// Trusts the certificates that the system trusts.
-fn tls() -> Option<rustls::ClientConfig> {
+fn tls() -> Option<Arc<rustls::ClientConfig>> {
     let trust = crate::tls::Trust::of_system().inspect_err(|why| tracing::warn!("a guest's HTTPS request {why}"));
     let config = crate::tls::client(trust.unwrap_or_default());
-    Some(config.inspect_err(|why| tracing::warn!("guests cannot send HTTP requests: {why}")).ok()?.with_no_client_auth())
+    let mut config =
+        config.inspect_err(|why| tracing::warn!("guests cannot send HTTP requests: {why}")).ok()?.with_no_client_auth();
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Some(Arc::new(config))
 }
 
 /// A proxy that is not reached by plain HTTP.
@@ -144,7 +144,7 @@ pub(super) struct UnsupportedProxy(Uri);
 /// Connects to a host, or to the proxy for it.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
-    tcp: HttpConnector,
+    resolver: Resolver,
     proxies: Arc<Matcher>,
 }
 
@@ -153,13 +153,18 @@ impl Service<Uri> for Connector {
     type Error = Box<dyn std::error::Error + Send + Sync>;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.tcp.poll_ready(cx).map_err(Into::into)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, target: Uri) -> Self::Future {
-        let (mut tcp, proxy) = (self.tcp.clone(), self.proxies.intercept(&target));
+        let (resolver, proxy) = (self.resolver.clone(), self.proxies.intercept(&target));
         Box::pin(async move {
+            // The platform has chosen its proxy, which is usually inside.
+            let resolver = if proxy.is_some() { resolver.for_proxy_to(&target).await? } else { resolver };
+            let mut tcp = HttpConnector::new_with_resolver(resolver);
+            tcp.enforce_http(false);
+            tcp.set_nodelay(true);
             let (stream, is_proxied) = match proxy {
                 None => (tcp.call(target).await?, false),
                 Some(proxy) if proxy.uri().scheme() != Some(&Scheme::HTTP) => {

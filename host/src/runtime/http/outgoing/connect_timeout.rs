@@ -73,6 +73,7 @@ mod tests {
 
     use super::*;
     use crate::account::{Account, TenantQuotas};
+    use crate::runtime::allowed_host::Reach;
     use crate::runtime::http::outgoing::{Connections, HttpClient, failure, send};
 
     #[tokio::test(start_paused = true)]
@@ -80,7 +81,7 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let request = || Request::get(format!("https://{}/", silent.local_addr().unwrap())).body(WasiBody::default()).unwrap();
         let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
-        let (pools, began) = (connections.pools(&HttpClient::new(false, None)).unwrap(), Instant::now());
+        let (pools, began) = (connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap(), Instant::now());
         let options = RequestOptions { connect_timeout: Some(10 * WITHOUT_REQUEST), ..RequestOptions::default() };
         let sent = send(pools.clone(), request(), options, Arc::default()).await;
         assert!(matches!(sent, Err(Error::ConnectionTimeout)) && began.elapsed() >= 10 * WITHOUT_REQUEST);

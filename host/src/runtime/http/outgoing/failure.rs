@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use wasmtime_wasi_http::Error;
 
 use super::client::UnsupportedProxy;
+use super::resolver::NotPublic;
 
 type Cause<'a> = &'a (dyn StdError + 'static);
 
@@ -47,6 +48,9 @@ fn own_code(why: Cause<'_>) -> Option<Error> {
         // Servers end a connection after some number of requests, and do not begin those that are on their way.
         let is_unhandled = why.is_remote() && (why.is_go_away() || why.reason() == Some(h2::Reason::REFUSED_STREAM));
         return if is_unhandled { Some(Error::ConnectionTerminated) } else { of_io(why.get_io()?.kind()) };
+    }
+    if why.is::<NotPublic>() {
+        return Some(Error::DestinationIpProhibited);
     }
     if why.is::<UnsupportedProxy>() {
         tracing::warn!("a guest's request failed: {why}");

@@ -2,11 +2,13 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION};
 use http::uri::Scheme;
 use http::{Method, Request, Response, Uri};
+use http_body_util::BodyExt as _;
 use hyper_util::client::legacy::connect::capture_connection;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::Instrument as _;
@@ -18,6 +20,8 @@ use self::connect_timeout::with_attempts;
 use crate::account::{MemoryShare, charged};
 use crate::clock::after;
 use crate::guest::PolicySource as _;
+use crate::runtime::allowed_host::Reach;
+use crate::runtime::call::context::CallContext;
 use crate::runtime::tenant::LivePolicy;
 use crate::runtime::{GuestPolicy, Tenant};
 use crate::spans::RunningStep;
@@ -26,9 +30,13 @@ mod bodies;
 mod client;
 mod connect_timeout;
 mod failure;
+mod layer;
+mod resolver;
 mod trace;
 
 pub(crate) use client::{Connections, HttpClient};
+pub(crate) use layer::PlatformLayer;
+pub use layer::{OutgoingBody, OutgoingError, OutgoingHttp};
 pub(crate) use trace::TraceHeaders;
 
 /// The time for a connection, and for the beginning of a response, if the guest gives none. Wasmtime's own client has the same.
@@ -40,36 +48,75 @@ const REQUEST_BYTES: u32 = 512 << 10;
 /// What one guest may send.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
-    client: Arc<HttpClient>,
-    connections: Arc<Connections>,
+    sender: Sender,
     /// Its name in the log.
     guest: Box<str>,
-    policy: Arc<LivePolicy>,
     /// Each open request has a clone.
-    open: Option<Arc<()>>,
-    /// Only the first refusal is logged, so that a loop cannot fill the log.
-    was_denied: bool,
+    log: Option<Arc<RefusalLog>>,
+}
+
+/// Sends requests under a guest's policy.
+#[derive(Debug, Clone)]
+struct Sender {
+    client: Arc<HttpClient>,
+    connections: Arc<Connections>,
+    policy: Arc<LivePolicy>,
+}
+
+/// Only the first refusal of an instance is logged, so that a loop cannot fill the log.
+#[derive(Debug, Default)]
+struct RefusalLog {
+    guest: Box<str>,
+    is_used: AtomicBool,
+}
+
+impl RefusalLog {
+    fn denied(&self, target: &Uri, cause: &str) {
+        if let Some((host, port)) = host_and_port(target)
+            && !self.is_used.swap(true, Relaxed)
+        {
+            tracing::warn!(
+                guest = &*self.guest,
+                "a guest's request is denied{cause}: to permit it, give `--allow {host}:{port}`, or add that to its `allow`"
+            );
+        }
+    }
 }
 
 /// Counts a request as open until it is dropped.
 #[derive(Default)]
 struct OpenRequest {
-    _count: Arc<()>,
+    log: Arc<RefusalLog>,
     _memory: Option<MemoryShare>,
+    /// Its call names this host and port if it misses its deadline meanwhile.
+    _upstream: Option<Arc<str>>,
     permission: Option<Permission>,
 }
 
 /// The target of a request, and the policy that has allowed it.
 struct Permission {
     target: Uri,
+    reach: Reach,
     policy: Arc<LivePolicy>,
     /// The number of the policy's changes before that.
     changes: u64,
 }
 
 impl Permission {
+    fn new(policy: &Arc<LivePolicy>, target: &Uri, log: &RefusalLog) -> Result<Self, Error> {
+        if target.authority().is_some_and(|authority| !is_host_and_port(authority)) {
+            return Err(Error::HttpRequestUriInvalid);
+        }
+        let changes = policy.changes();
+        let Some(reach) = reach(&policy.current(), target) else {
+            log.denied(target, "");
+            return Err(Error::HttpRequestDenied);
+        };
+        Ok(Self { target: target.clone(), reach, policy: Arc::clone(policy), changes })
+    }
+
     fn check(&self) -> Result<(), Error> {
-        let is_allowed = self.policy.changes() == self.changes || allows(&self.policy.current(), &self.target);
+        let is_allowed = self.policy.changes() == self.changes || reach(&self.policy.current(), &self.target) >= Some(self.reach);
         if is_allowed { Ok(()) } else { Err(Error::HttpRequestDenied) }
     }
 }
@@ -78,6 +125,15 @@ impl OpenRequest {
     /// Refuses to go on if the host was withdrawn.
     fn check(&self) -> Result<(), Error> {
         self.permission.as_ref().map_or(Ok(()), Permission::check)
+    }
+
+    /// Gives up the wait for a response if the host is withdrawn.
+    async fn while_allowed<T>(&self, response: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        tokio::select! {
+            biased;
+            why = self.withdrawn() => Err(why),
+            response = response => response,
+        }
     }
 
     /// Returns when the host is withdrawn.
@@ -95,56 +151,83 @@ impl OpenRequest {
 
 impl Outgoing {
     pub(crate) fn new(tenant: &Tenant, guest: &str, policy: &Arc<LivePolicy>) -> Self {
-        Self {
-            client: Arc::clone(&tenant.runtime.http),
-            connections: Arc::clone(&tenant.state.connections),
-            guest: guest.into(),
-            policy: Arc::clone(policy),
-            open: None,
-            was_denied: false,
-        }
+        let (client, connections) = (Arc::clone(&tenant.runtime.http), Arc::clone(&tenant.state.connections));
+        Self { sender: Sender { client, connections, policy: Arc::clone(policy) }, guest: guest.into(), log: None }
     }
 
     /// Whether a request or its reply is still under way.
     pub(crate) fn has_open_request(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| Arc::strong_count(open) > 1)
+        self.log.as_ref().is_some_and(|log| Arc::strong_count(log) > 1)
     }
 
     /// A further request does not wait, because the guest may read no reply before it has them all.
-    fn open_request(&mut self, permission: Permission) -> Result<Arc<OpenRequest>, String> {
-        let (open, max) = (self.open.get_or_insert_default(), self.policy.limits().host_memory() / u64::from(REQUEST_BYTES));
-        if Arc::strong_count(open) as u64 > max {
-            return Err(format!("the guest has {max} open requests: read or drop their replies, or raise `memory`"));
+    fn open_request(&mut self, target: &Uri, call: &CallContext) -> Result<Arc<OpenRequest>, Error> {
+        let Sender { policy, connections, .. } = &self.sender;
+        let log = self.log.get_or_insert_with(|| Arc::new(RefusalLog { guest: self.guest.clone(), ..RefusalLog::default() }));
+        let permission = Some(Permission::new(policy, target, log)?);
+        // No other code has a text that could name the limit.
+        let refuse = |why| Error::InternalError(Some(why));
+        let max = policy.limits().host_memory() / u64::from(REQUEST_BYTES);
+        if Arc::strong_count(log) as u64 > max {
+            return Err(refuse(format!("the guest has {max} open requests: read or drop their replies, or raise `memory`")));
         }
-        let account = &self.connections.account;
-        let mut memory = account.is_metered().then(|| account.memory_share());
+        let mut memory = connections.account.is_metered().then(|| connections.account.memory_share());
         if let Some(memory) = &mut memory {
-            memory.grow(REQUEST_BYTES.into()).map_err(|quota| quota.to_string())?;
+            memory.grow(REQUEST_BYTES.into()).map_err(|quota| refuse(quota.to_string()))?;
         }
-        Ok(Arc::new(OpenRequest { _count: Arc::clone(open), _memory: memory, permission: Some(permission) }))
+        let upstream = host_and_port(target).map(|(host, port)| format!("{host}:{port}").into());
+        upstream.iter().for_each(|upstream| call.upstreams.insert(Arc::downgrade(upstream)));
+        Ok(Arc::new(OpenRequest { log: Arc::clone(log), _memory: memory, _upstream: upstream, permission }))
     }
 
-    /// `None` if the policy lacks the host of a URI.
-    fn permission(&mut self, uri: &Uri) -> Option<Permission> {
-        let changes = self.policy.changes();
-        if allows(&self.policy.current(), uri) {
-            return Some(Permission { target: uri.clone(), policy: Arc::clone(&self.policy), changes });
-        }
-        let (host, port) = host_and_port(uri)?;
-        if !std::mem::replace(&mut self.was_denied, true) {
-            tracing::warn!(
-                guest = &*self.guest,
-                "a guest's request is denied: to permit it, give `--allow {host}:{port}`, or add that to its `allow`"
-            );
-        }
-        None
+    fn start(&mut self, request: Request<WasiBody>, options: RequestOptions) -> Result<Sending, Error> {
+        let call = CallContext::current().ok_or(Error::HttpRequestDenied)?;
+        let (open, sender, caller) = (self.open_request(request.uri(), &call)?, self.sender.clone(), call.caller.clone());
+        // WASI 0.2 runs this on a task of its own, and it includes the handshake of TLS.
+        Ok(Box::new(charged(Some(Arc::clone(&sender.connections.account)), async move {
+            let response = match &sender.client.layer {
+                Some(layer) => Box::pin(layer.send(request, options, &open, &sender, caller)).await?,
+                None => sender.send(request, options, Arc::clone(&open), &open.log).await?,
+            };
+            let done: Box<dyn Future<Output = Result<(), Error>> + Send> = Box::new(std::future::ready(Ok(())));
+            Ok((response, done))
+        })))
     }
 }
 
-/// Whether a policy has the host of a URI. That of a proxy does not count.
-fn allows(policy: &GuestPolicy, uri: &Uri) -> bool {
-    host_and_port(uri)
-        .is_some_and(|(host, port)| policy.grant.network || policy.hosts.iter().any(|allowed| allowed.is(host, port)))
+impl Sender {
+    async fn send(
+        &self,
+        mut request: Request<WasiBody>,
+        options: RequestOptions,
+        open: Arc<OpenRequest>,
+        log: &RefusalLog,
+    ) -> Result<Response<WasiBody>, Error> {
+        let Permission { target, reach, .. } = open.permission.as_ref().ok_or(Error::HttpRequestDenied)?;
+        let pools = self.connections.pools(&self.client, *reach).ok_or(Error::ConfigurationError)?;
+        if let Some(credentials) = self.client.proxy_authorization(target) {
+            refuse_echo(&request)?;
+            // Fails only for a head with 32,768 headers.
+            let _ = request.headers_mut().try_insert(PROXY_AUTHORIZATION, credentials);
+        }
+        let sent = open.while_allowed(send(pools, request, options, Arc::clone(&open))).await;
+        if matches!(sent, Err(Error::DestinationIpProhibited)) && *reach == Reach::Public {
+            log.denied(target, ", because a pattern reaches only public addresses");
+        }
+        sent
+    }
+}
+
+/// The answer to TRACE would show the guest the credentials that were added to its request.
+fn refuse_echo<B>(request: &Request<B>) -> Result<(), Error> {
+    if matches!(*request.method(), Method::TRACE | Method::CONNECT) { Err(Error::HttpRequestDenied) } else { Ok(()) }
+}
+
+/// What a policy allows of the host of a URI. That of a proxy does not count.
+fn reach(policy: &GuestPolicy, uri: &Uri) -> Option<Reach> {
+    let (host, port) = host_and_port(uri)?;
+    let of_hosts = policy.hosts.iter().filter(|allowed| allowed.has_port(port)).filter_map(|allowed| allowed.reach(host));
+    of_hosts.chain(policy.grant.network.then_some(Reach::Anywhere)).max()
 }
 
 fn host_and_port(uri: &Uri) -> Option<(&str, u16)> {
@@ -212,48 +295,13 @@ async fn attempt(
         }
     };
     let first_byte = options.first_byte_timeout.map(|_| due());
+    let response = response.map(|body| body.map_err(|why| failure::code_of_body(&why)));
     Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(open), first_byte, options.between_bytes_timeout)))
 }
 
 type Sent = (Response<WasiBody>, Box<dyn Future<Output = Result<(), Error>> + Send>);
 
 type Sending = Box<dyn Future<Output = Result<Sent, Error>> + Send>;
-
-impl Outgoing {
-    fn start(&mut self, mut request: Request<WasiBody>, options: Option<RequestOptions>) -> Sending {
-        if request.uri().authority().is_some_and(|authority| !is_host_and_port(authority)) {
-            return Box::new(std::future::ready(Err(Error::HttpRequestUriInvalid)));
-        }
-        let Some(permission) = self.permission(request.uri()) else {
-            return Box::new(std::future::ready(Err(Error::HttpRequestDenied)));
-        };
-        let Some(pools) = self.connections.pools(&self.client) else {
-            return Box::new(std::future::ready(Err(Error::ConfigurationError)));
-        };
-        let open = match self.open_request(permission) {
-            Ok(open) => open,
-            // No other code has a text that could name the limit.
-            Err(why) => return Box::new(std::future::ready(Err(Error::InternalError(Some(why))))),
-        };
-        if let Some(credentials) = self.client.proxy_authorization(request.uri()) {
-            // The answer to TRACE would show the password to the guest.
-            if matches!(*request.method(), Method::TRACE | Method::CONNECT) {
-                return Box::new(std::future::ready(Err(Error::HttpRequestDenied)));
-            }
-            // Fails only for a head with 32,768 headers.
-            let _ = request.headers_mut().try_insert(PROXY_AUTHORIZATION, credentials);
-        }
-        // WASI 0.2 runs this on a task of its own, and it includes the handshake of TLS.
-        Box::new(charged(Some(Arc::clone(&self.connections.account)), async move {
-            let done: Box<dyn Future<Output = Result<(), Error>> + Send> = Box::new(std::future::ready(Ok(())));
-            tokio::select! {
-                biased;
-                why = open.withdrawn() => Err(why),
-                response = send(pools, request, options.unwrap_or_default(), Arc::clone(&open)) => Ok((response?, done)),
-            }
-        }))
-    }
-}
 
 impl WasiHttpHooks for Outgoing {
     fn send_request(
@@ -262,11 +310,12 @@ impl WasiHttpHooks for Outgoing {
         options: Option<RequestOptions>,
         _: Box<dyn Future<Output = Result<(), Error>> + Send>,
     ) -> Sending {
-        let span = trace::span(&request, self.connections.account.label());
-        if let Some(trace_headers) = &self.client.trace_headers {
+        let span = trace::span(&request, self.sender.connections.account.label());
+        if let Some(trace_headers) = &self.sender.client.trace_headers {
             trace_headers.add(&span, request.headers_mut());
         }
-        let sending = self.start(request, options);
+        let sending = self.start(request, options.unwrap_or_default());
+        let sending = sending.unwrap_or_else(|why| Box::new(std::future::ready(Err(why))));
         if span.is_disabled() {
             return sending;
         }
