@@ -31,6 +31,20 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
 
 /// Runs the plan's checks of languages, with new projects.
 pub(crate) fn check(steps: &Steps, plan: &Plan, options: &Options) -> Result<()> {
+    with_new_projects(steps, |program| {
+        let run = |steps: &Steps, checks: &[Check]| {
+            all(checks.iter().filter(|check| plan.has(**check)).map(|check| check_one(steps, *check, program, options)))
+        };
+        let compiled = run(steps, &[Check::RustComponents, Check::CComponents]);
+        // Cargo uses all cores, but the tools of these two languages mostly use one.
+        let interpreted = [[Check::Python, Check::PythonComponents], [Check::Typescript, Check::TypescriptComponents]];
+        let interpreted = all(steps.side_by_side(interpreted, |steps, checks| run(steps, &checks)));
+        all([compiled, interpreted, run(steps, &[Check::ThreeLanguages])])
+    })
+}
+
+/// Removes earlier projects, and gives `work` the program and the environment for new ones.
+pub(crate) fn with_new_projects(steps: &Steps, work: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let (shell, folder) = (steps.shell(), steps.target().join("templates"));
     shell.remove_path(&folder)?;
     shell.create_dir(&folder)?;
@@ -45,14 +59,7 @@ pub(crate) fn check(steps: &Steps, plan: &Plan, options: &Options) -> Result<()>
     // The tests have compiled Python's interpreter already.
     let (variable, code_cache) = test_programs::code_cache(steps);
     let _code_cache = shell.push_env(variable, code_cache);
-    let run = |steps: &Steps, checks: &[Check]| {
-        all(checks.iter().filter(|check| plan.has(**check)).map(|check| check_one(steps, *check, &program, options)))
-    };
-    let compiled = run(steps, &[Check::RustComponents, Check::CComponents]);
-    // Cargo uses all cores, but the tools of these two languages mostly use one.
-    let interpreted = [[Check::Python, Check::PythonComponents], [Check::Typescript, Check::TypescriptComponents]];
-    let interpreted = all(steps.side_by_side(interpreted, |steps, checks| run(steps, &checks)));
-    all([compiled, interpreted, run(steps, &[Check::ThreeLanguages])])
+    work(&program)
 }
 
 fn check_one(steps: &Steps, check: Check, program: &Path, options: &Options) -> Result<()> {

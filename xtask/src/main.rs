@@ -11,6 +11,7 @@ mod chaos;
 mod compatibility;
 mod components;
 mod conda;
+mod connector;
 mod demo;
 mod dependencies;
 mod deploy;
@@ -51,6 +52,7 @@ const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo                                  a stampede, a lock and a stage component, in numbers
   cargo xtask demo --store redis://127.0.0.1:6379   the same on a server
+  cargo xtask connector python                      a plugin forwards signed webhooks to a local API, for two tenants
   cargo xtask redis --cluster                       a local Redis Cluster to try things with, until Ctrl-C
   cargo xtask bench                                 the README's figures; fails if round trips, allocations or bytes rise
   cargo xtask bench cache --json                    speed of caches against plain commands, as JSON lines
@@ -70,6 +72,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 enum Chore {
     Demo(demo::Options),
+    Connector(connector::Options),
     Test(test::Options),
     /// Checks formatting and lints. Adds rustfmt and clippy by rustup if they are missing.
     Lint,
@@ -112,6 +115,7 @@ fn main() -> anyhow::Result<()> {
     }
     match args.chore {
         Chore::Demo(options) => demo::run(&steps, &options),
+        Chore::Connector(options) => steps.finish(connector::run(&steps, &options), false),
         Chore::Test(options) => test::run(&steps, &options),
         Chore::Lint => steps.finish(lint::run(&steps), false),
         Chore::ReleaseCheck(options) => release_check::run(&steps, &options),

@@ -34,6 +34,8 @@ pub(crate) enum Check {
     CComponents,
     /// Guests in Rust, Python and TypeScript share one Redis.
     ThreeLanguages,
+    /// The connector example in each language, with two processes on a cluster.
+    Connector,
     /// All single faults of the search, and more pairs.
     FullSearch,
     /// A service on each topology, for long enough to show a leak.
@@ -107,6 +109,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["guest-sdk/src/", "cli/templates/rust/", "cli/templates/crates/"], &[RustComponents, ThreeLanguages]),
         (&["guest-sdk/python/", "cli/templates/python/"], &[PythonComponents, ThreeLanguages, PackedPackages]),
         (&["guest-sdk/typescript/", "cli/templates/typescript/"], &[TypescriptComponents, ThreeLanguages, PackedPackages]),
+        (&["examples/connector/", "guest-sdk/", "cli/templates/", "cli/src/new/", "host/src/runtime/http/"], &[Connector]),
         (&["cli/templates/c/"], &[CComponents]),
         // New projects in Rust have a copy of the library for their tests.
         (&["host/"], &[RustComponents]),

@@ -11,7 +11,7 @@ use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
-    background, chaos, compatibility, components, conda, dependencies, deploy, languages, package, servers, soak,
+    background, chaos, compatibility, components, conda, connector, dependencies, deploy, languages, package, servers, soak,
     system_packages, systems, test_programs, toolchain,
 };
 
@@ -119,6 +119,7 @@ fn work_of(check: Check) -> Work {
         Check::ReleasedTests => Work::Alone(|steps| released_tests::run(steps, &released_tests::Options::default())),
         Check::Search => Work::Alone(|steps| chaos::check_search(steps, "the short search", &["--short", "--pairs", "2"])),
         Check::FullSearch => Work::Alone(|steps| chaos::check_search(steps, "the full search", &[])),
+        Check::Connector => Work::Alone(|steps| connector::run(steps, &connector::Options::default())),
         Check::Aarch64 => Work::Alone(systems::aarch64::check),
         Check::Soak => Work::Alone(soak::check),
         Check::PackedPackages => Work::Alone(package::check),

@@ -37,9 +37,9 @@ pub(crate) struct Language {
     pub(crate) name: &'static str,
     /// The programs that its components need.
     tools: &'static [&'static str],
-    install: &'static str,
+    pub(crate) install: &'static str,
     /// Tests a component, and checks its sources.
-    test: &'static str,
+    pub(crate) test: &'static str,
     /// Only runs the tests. Stubs have lines as long as their world makes them, which a formatter would wrap.
     test_stubs: &'static str,
     pub(crate) build: &'static str,
@@ -153,6 +153,15 @@ impl Language {
         Ok(project)
     }
 
+    /// Creates a plugin for a platform's world, and returns its folder.
+    pub(crate) fn create_for_world(&self, steps: &Steps, program: &Path, kind: &str, world: &Path) -> Result<PathBuf> {
+        let (Self { name, .. }, shell, project) = (self, steps.shell(), self.project(steps, kind));
+        cmd!(shell, "{program} new plugin {project} --language {name} --world {world}").quiet().ignore_stdout().run()?;
+        let _there = shell.push_dir(&project);
+        self.date_sdk(steps, program)?;
+        Ok(project)
+    }
+
     /// All projects in Rust have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
     fn date_sdk(&self, steps: &Steps, program: &Path) -> Result<()> {
         if self.name == RUST.name {
@@ -212,11 +221,9 @@ impl Language {
 
     /// Creates a plugin for a world in `tests/languages`, gets results from its stubs with `dev` alone, and runs its test.
     fn try_own_world(&self, steps: &Steps, program: &Path, kind: &str, calls: &[(&str, &str)]) -> Result<()> {
-        let (Self { name, .. }, shell, project) = (self, steps.shell(), self.project(steps, kind));
+        let (Self { name, .. }, shell) = (self, steps.shell());
         let world = shell.current_dir().join(format!("tests/languages/{kind}.wit"));
-        cmd!(shell, "{program} new plugin {project} --language {name} --world {world}").quiet().ignore_stdout().run()?;
-        let _there = shell.push_dir(project);
-        self.date_sdk(steps, program)?;
+        let _there = shell.push_dir(self.create_for_world(steps, program, kind, &world)?);
         let (calls, expected): (Vec<_>, Vec<_>) = calls.iter().copied().unzip();
         let results = cmd!(shell, "{program} dev --once {calls...}").read()?;
         anyhow::ensure!(results.lines().eq(expected), "the stubs in {name} have other results than expected:\n{results}");
