@@ -4,12 +4,18 @@ use anyhow::Result;
 use xshell::cmd;
 
 use crate::steps::{Steps, all};
-use crate::toolchain;
+use crate::toolchain::{self, WASM};
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps) -> Result<()> {
     toolchain::ensure_lints(steps)?;
     let shell = steps.shell();
     let clippy = cmd!(shell, "cargo clippy --workspace --all-targets --keep-going -- --deny warnings");
-    all([steps.step("rustfmt", || Ok(cmd!(shell, "cargo fmt --all --check").run()?)), steps.step("clippy", || Ok(clippy.run()?))])
+    // The SDK's requests exist only in a component.
+    let in_guest = cmd!(shell, "cargo clippy --package bellwether-guest --features system --target {WASM} -- --deny warnings");
+    all([
+        steps.step("rustfmt", || Ok(cmd!(shell, "cargo fmt --all --check").run()?)),
+        steps.step("clippy", || Ok(clippy.run()?)),
+        steps.step("clippy for the SDK in a guest", || toolchain::ensure_wasm(steps).and_then(|()| Ok(in_guest.run()?))),
+    ])
 }

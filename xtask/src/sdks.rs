@@ -53,7 +53,8 @@ pub(crate) fn mistakes(steps: &Steps, program: &Path, language: &Language) -> Re
         let _project = shell.push_env("PLUGIN", language.create(steps, program, "plugin")?);
         let _language = shell.push_env("PLUGIN_LANGUAGE", name);
         let table = (name != templates::C.name).then_some("tests/languages/test_mistakes.py");
-        pytest(steps, &venv, &table.into_iter().chain(["tests/languages/test_templates.py"]).collect::<Vec<_>>())
+        let own = (name == RUST.name).then_some("tests/languages/test_rust_plugin.py");
+        pytest(steps, &venv, &table.into_iter().chain(["tests/languages/test_templates.py"]).chain(own).collect::<Vec<_>>())
     });
     checked.map(drop)
 }
