@@ -94,13 +94,14 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
     if platform.is_some() && *kind != Kind::Plugin {
         return Err(Failure::usage("only a plugin has the world of a platform: write `new plugin`, or leave --world out"));
     }
-    let own = platform.map(|(world, files)| OwnWorld::new(*language, &world, files)).transpose()?;
     let mut new = NewFolder::begin(folder)?;
     let mut layout = Layout::of(folder, *language)?;
     let sdk = layout.provide_sdk(&mut new, *kind, *language, sdk.as_deref())?;
+    let own = platform.map(|(world, files)| OwnWorld::new(*language, &world, files, layout.has_older_sdk)).transpose()?;
     let template = Template::new(*kind, *language, name, sdk, &layout, own.as_ref());
     for (path, text) in if own.is_some() { templates::files_for_world(*language) } else { templates::files(*language, *kind) } {
-        new.write(&path, template.fill(text))?;
+        let text = template.fill(text);
+        new.write(&path, if layout.has_older_sdk { text.replace(stubs::CHECK_OF_EXPORTS, "") } else { text })?;
     }
     new.write(".gitignore", IGNORED)?;
     if let Some(own) = &own {

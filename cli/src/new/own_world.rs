@@ -17,7 +17,7 @@ pub(super) struct OwnWorld {
 impl OwnWorld {
     /// # Errors
     /// For a world that has no stubs in this language.
-    pub(super) fn new(language: Language, platform: &World, files: WitFiles) -> Result<Self, Failure> {
+    pub(super) fn new(language: Language, platform: &World, files: WitFiles, has_older_sdk: bool) -> Result<Self, Failure> {
         // The project has a world of its own around the platform's, so the platform's files stay as they are.
         let (mut lines, mut package) = (vec![format!("include {};", escaped(&platform.name()))], Vec::new());
         // The SDK for Rust brings its imports along. The others use those of the world.
@@ -28,9 +28,17 @@ impl OwnWorld {
             let imports =
                 used.map_or_else(|| "bellwether:sync/imports@1.2.0".to_owned(), |package| package.interface_id("imports"));
             lines.push(format!("include {imports};"));
-            if !platform.resolve.package_names.keys().any(|package| package.namespace == "wasi" && package.name == "config") {
-                lines.push("import wasi:config/store@0.2.0-rc.1;".to_owned());
-                package.push(("config.wit".into(), templates::text("wit/plugin/config.wit").to_owned()));
+            let mut packages = platform.resolve.packages.iter().map(|(_, package)| package);
+            match packages.find(|package| package.name.namespace == "wasi" && package.name.name == "config") {
+                // It makes no difference if the platform's world imports it too.
+                Some(own) if own.interfaces.contains_key("store") => {
+                    lines.push(format!("import {};", own.name.interface_id("store")))
+                }
+                Some(_) => {}
+                None => {
+                    lines.push("import wasi:config/store@0.2.0-rc.1;".to_owned());
+                    package.push(("config.wit".into(), templates::text("wit/plugin/config.wit").to_owned()));
+                }
             }
         }
         // The world can be that of another plugin's project.
@@ -41,7 +49,7 @@ impl OwnWorld {
         package
             .push(("plugin.wit".into(), format!("package local:{own};\n\nworld plugin {{\n    {}\n}}\n", lines.join("\n    "))));
         let (world, wit) = files.below(package)?;
-        let mut files = stubs::generate(language, &world)?;
+        let mut files = stubs::generate(language, &world, has_older_sdk)?;
         files.extend(wit.layout()?.into_iter().map(|(path, text)| (format!("wit/{path}"), text.to_owned())));
         let example = world.callable().first().map(|function| quoted(&function.example()));
         Ok(Self { files, example: example.unwrap_or_default() })
