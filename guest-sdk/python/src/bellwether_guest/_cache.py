@@ -11,7 +11,7 @@ from typing import Any, TypeVar, cast, overload
 from . import _host
 from ._arguments import FOREVER, Duration, integer, millis, optional_millis, text, texts
 from ._cached import Decorator, Options, decorate
-from ._compute import Computed, Lookup
+from ._compute import Computed, Lookup, not_computed
 from ._errors import InvalidError
 from ._host import call, unwrap
 from ._lock import Guard, MultiGuard
@@ -220,7 +220,8 @@ class Cache:
     def set_many(self, entries: Mapping[str, object], *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> None:
         """Stores many values, in one round trip to each node of the store. After an error, some of them may be stored."""
         options = _host.cache.SetOptions(content=encode_content(content), expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
-        call(self._handle.set, [(text(key, "key"), encode_given(value, plain=self._plain)) for key, value in entries.items()], options)
+        encoded = [(text(key, "key"), encode_given(not_computed(value), plain=self._plain)) for key, value in entries.items()]
+        call(self._handle.set, encoded, options)
 
     @overload
     def update(
@@ -309,7 +310,7 @@ class Cache:
 
     def set_if_absent(self, key: str, value: object, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> bool:
         """Stores a value unless the entry exists. Returns whether the value was stored."""
-        return self._update("set_if_absent", key, expire, tags, content).set_if_absent(encode_given(value, plain=self._plain))
+        return self._update("set_if_absent", key, expire, tags, content).set_if_absent(encode_given(not_computed(value), plain=self._plain))
 
     def exists(self, key: str, *, content: object = MISSING) -> bool:
         """Whether the entry exists."""

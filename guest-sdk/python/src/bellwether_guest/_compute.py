@@ -41,6 +41,13 @@ class Computed(Generic[T_co]):
     """The entry also has the tags of the call."""
 
 
+def not_computed(value: object) -> object:
+    """The value for a call that does not compute. It would store a `Computed` as data, and without its expiry."""
+    if isinstance(value, Computed):
+        raise InvalidError("only a computation can return `Computed`: give this call `expire` and `tags`, and the value itself")
+    return value
+
+
 def _value_type(wanted: Any) -> Any:
     """The annotation of a computation, without `Computed`."""
     if wanted is Computed or get_origin(wanted) is Computed:

@@ -12,6 +12,7 @@ from . import _host
 from ._arguments import Duration, optional_millis
 from ._attempt import Attempt
 from ._bindings import drop
+from ._compute import not_computed
 from ._errors import Error, InvalidError
 from ._fill import is_refusal, may_take_any, warn_once
 from ._host import call
@@ -131,7 +132,7 @@ class Update:
 def _check_result(result: object, allow_none: bool) -> None:
     if result is None and not allow_none:
         raise InvalidError("the function of `update` returned None: return the new value, KEEP or DELETE, or give `allow_none=True` to store None")
-    if inspect.iscoroutine(result):
+    if inspect.iscoroutine(not_computed(result)):
         # Python would also warn that nobody has awaited it.
         result.close()
         raise InvalidError("the function of `update` is asynchronous: give an ordinary function")
