@@ -47,6 +47,11 @@ impl Cache {
         self.delete_in(&self.inner.store.prepaid(), key).await
     }
 
+    /// How long an entry is kept that asks for this time.
+    pub(crate) fn within_max_expire(&self, time: Duration) -> Duration {
+        self.inner.expiry.within_max(time)
+    }
+
     /// Whether to log an error. A tenant with a spent quota would otherwise log one for each request.
     pub(crate) fn is_warning_due(&self, error: &Error) -> bool {
         let repeats = matches!(error, Error::Denied(_) | Error::Limit(Limit::Quota(_)));

@@ -247,6 +247,12 @@ impl Expiry {
         Ok(self.rules.lifetime(self.expire(own)?, 0)?)
     }
 
+    /// A time of an entry, shortened to `max_expire`.
+    #[cfg(feature = "http-cache")]
+    pub(super) fn within_max(self, time: Duration) -> Duration {
+        self.max.map_or(time, |max| time.min(max.duration()))
+    }
+
     /// The longest expiry that a caller can get, and the setting that decides it.
     pub(super) fn bound(self) -> Option<(Millis, &'static str)> {
         let pinned = self.default.filter(|_| self.pinned).map(|time| (time, "the pinned `expire`"));

@@ -271,6 +271,14 @@ fn config_has_guests_with_their_own_policies() {
     assert_eq!((limits.max_lease, limits.min_retry), (Duration::from_hours(1), Duration::from_secs(1)));
 }
 
+#[tokio::test]
+async fn config_max_expire_is_inherited_replaced_or_lifted() {
+    let text = "version = 1\ncache.max_expire = '1h'\ncaches = { a = {}, b.max_expire = '1m', c.max_expire = 'none' }";
+    let runtime = Config::parse(text).unwrap().into_builder_in_memory().pooled_instances(0).build().await.unwrap();
+    let minutes = |name| runtime.caches().cache(name).open().unwrap().expire().map(|time| time.as_secs() / 60);
+    assert_eq!(["a", "b", "c", "other"].map(minutes), [Some(60), Some(1), None, Some(60)]);
+}
+
 fn with_secret(folder: &Path, value: &str) -> Config {
     let text = format!("version = 1\n[guests.shop]\ncomponent = 'a.wasm'\nenv.KEY = {value}\nconfig.key = {value}");
     read(&text, "the configuration", folder).unwrap()

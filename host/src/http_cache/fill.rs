@@ -188,6 +188,7 @@ impl ResponseStore {
         kept: Duration,
     ) -> Result<(), Error> {
         let key = Key::new(&place.key, content.as_deref().map(Content::from_cbor).transpose()?);
+        let kept = self.cache.within_max_expire(kept);
         // It may have been written a moment ago, for this very response.
         if !matches!(self.cache.ttl(key).await?, Ttl::Remaining(left) if left + FOR_WAITERS.due < kept) {
             return Ok(());

@@ -469,8 +469,9 @@ impl Vacancy {
     }
 
     /// [`Vacancy::fill_tagged_cbor`] with a value that is due after one time and kept for another, whatever the cache's options
-    /// say.
+    /// say. Only `max_expire` shortens both.
     pub(crate) async fn fill_kept(&self, value: Bytes, due: Duration, kept: Duration, tags: &[String]) -> Result<bool, Error> {
+        let [due, kept] = [due, kept].map(|time| self.cache.within_max_expire(time));
         let due = Some(Millis::new("expire", due)?);
         self.fill_for(value, Ok(EntryLifetime { due, kept: Some(Millis::new("expire", kept)?) }), tags).await
     }

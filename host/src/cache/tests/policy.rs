@@ -111,6 +111,15 @@ async fn max_expire_shortens_every_write_and_keeps_shorter_times() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn max_expire_shortens_a_pinned_expiry_and_leaves_it_pinned() {
+    let cache = pages(CacheSettings::default().expire(2 * MINUTE).pin([Pinned::Expire]).max_expire(MINUTE)).open().unwrap();
+    cache.set("a", &1, Some(2 * MINUTE)).await.unwrap();
+    assert!(matches!(cache.set("a", &1, Some(SECOND)).await, Err(Error::Denied(Denied::Pinned { part: "expire", .. }))));
+    tokio::time::advance(MINUTE).await;
+    assert_eq!(cache.get::<u8>("a").await, Ok(None));
+}
+
 #[test]
 fn max_expire_of_one_cache_replaces_that_of_all() {
     let all = caches().with_defaults(CacheSettings::default().expire(2 * MINUTE).max_expire(MINUTE)).unwrap();

@@ -27,6 +27,17 @@ async fn storage_follows_cache_control_in_any_case() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn response_ends_at_the_max_expire_of_its_cache() {
+    let mut site = Site::counting(&[("cache-control", "max-age=9999, stale-while-revalidate=9999"), ("vary", "accept")]);
+    let caches = Caches::new(site.store.clone()).with_defaults(crate::cache::CacheSettings::default().max_expire(100 * SECOND));
+    site.layers[0] = HttpCacheLayer::open(&caches.unwrap(), "pages", HttpCacheOptions::default()).unwrap();
+    for (wait, is_hit) in [(0, false), (99, true), (2, false), (1, true)] {
+        sleep(wait * SECOND).await;
+        assert_eq!(site.get("/", &[]).await.is_hit(), is_hit, "{wait}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn response_to_authorized_request_is_shared_only_if_it_says_so() {
     let authorized: Headers<'_> = &[("authorization", "Basic YTpi")];
     for allowed in ["max-age=10, public", "max-age=10, must-revalidate", "s-maxage=10", "max-age=5, s-maxage=10"] {
