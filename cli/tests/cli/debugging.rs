@@ -64,8 +64,8 @@ fn deadline_names_the_upstream_that_a_guest_waited_for() {
     let said = |commands: &str| {
         on("memory:", &["run", &built("test-any-kind"), "--allow", &upstream, "--timeout", "3s", "--", commands]).failed(124)
     };
-    assert_says(&said(&format!("fetch {upstream}")), &[&format!("waited for a response of {upstream}"), "did not end within 3s"]);
-    assert!(!said("sleep").contains("waited for a response"));
+    assert_says(&said(&format!("fetch {upstream}")), &[&format!("an open request to {upstream}"), "did not end within 3s"]);
+    assert!(!said("sleep").contains("open request"));
 }
 
 #[test]

@@ -63,6 +63,7 @@ pub struct RuntimeBuilder {
     trace_headers: Option<super::http::TraceHeaders>,
     #[cfg(feature = "http")]
     outgoing_http_layer: Option<super::http::PlatformLayer>,
+    allows_sockets: bool,
     tenants_in_metrics: usize,
 }
 
@@ -121,6 +122,7 @@ impl Default for RuntimeBuilder {
             trace_headers: None,
             #[cfg(feature = "http")]
             outgoing_http_layer: None,
+            allows_sockets: true,
             tenants_in_metrics: 0,
         }
     }
@@ -284,6 +286,7 @@ impl RuntimeBuilder {
     ///
     /// The layer gets only requests to hosts that the guest's policy allows, and no TRACE or CONNECT. The guest's limits, time-outs and
     /// deadline still apply. An [`OutgoingError`](super::OutgoingError) reaches the guest, and the text of any other error does not.
+    /// A refusal stops only a guest that has no [sockets](Self::allow_sockets).
     ///
     /// ```
     /// use bellwether::runtime::{Caller, OutgoingBody, Runtime};
@@ -309,6 +312,14 @@ impl RuntimeBuilder {
         B: http_body::Body<Data = bytes::Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
     {
         self.outgoing_http_layer = Some(super::http::PlatformLayer::new(layer.layer(super::OutgoingHttp)));
+        self
+    }
+
+    /// Sets whether guests may use sockets for the hosts of their policies. By default they may. Without sockets, a guest cannot get
+    /// around the [layer](Self::outgoing_http_layer).
+    #[cfg(feature = "http")]
+    pub fn allow_sockets(mut self, allows: bool) -> Self {
+        self.allows_sockets = allows;
         self
     }
 
@@ -440,6 +451,7 @@ impl RuntimeBuilder {
                 loader,
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers, self.outgoing_http_layer)),
+                allows_sockets: self.allows_sockets,
                 former_rights: self.former_rights,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,

@@ -100,6 +100,7 @@ pub(crate) struct Inner {
     loader: load::loader::Loader,
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,
+    allows_sockets: bool,
     pub(crate) former_rights: FormerRights,
     tenants: tenant::Registry,
     /// Guests whose run was dropped while they were computing.

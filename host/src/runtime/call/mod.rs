@@ -246,7 +246,7 @@ impl<R> Drop for RunningCall<R> {
             tracing::warn!(
                 tenant = self.account.label(),
                 guest = self.call.context.caller.guest(),
-                "a call has missed its deadline while it waited for a response of {}",
+                "a call has missed its deadline with an open request to {}",
                 upstreams.join(" and ")
             );
         }

@@ -7,7 +7,7 @@ pub use bellwether_wasi::Host;
 use wasmtime::component::ResourceTable;
 use wasmtime::{AsContext as _, Store, StoreContextMut, UpdateDeadline};
 use wasmtime_wasi::sockets::WasiSocketsCtxView;
-use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView, WasiView as _};
+use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView as _};
 
 use super::limits::{GuestMeter, next_epoch};
 use super::withdrawal::SystemAccess;
@@ -20,7 +20,6 @@ use crate::runtime::error::{GuestError, MemoryRefusal};
 use crate::runtime::load::code::GuestCode;
 use crate::runtime::policy::GuestPolicy;
 use crate::runtime::run::{GuestRun, Input};
-use crate::runtime::tenant::LivePolicy;
 use crate::runtime::wasi::network::{Lookups, NetworkAccess};
 use crate::runtime::wasi::output::GuestOutput;
 use crate::runtime::wasi::output_quota::OutputQuota;
@@ -58,7 +57,12 @@ impl GuestState {
         let limits = policy.get_call_limits();
         let printed = OutputQuota::new(limits.output);
         let live = tenant.policy_for(&run);
-        let (wasi, network) = wasi(name, run, outputs, &printed, &live, &policy)?;
+        let mut wasi = wasi(name, run, outputs, &printed, &policy)?;
+        let network = if tenant.runtime.allows_sockets {
+            NetworkAccess::grant(&live, &policy, &mut wasi)
+        } else {
+            NetworkAccess::default()
+        };
         let system_access = SystemAccess::of(&live, &policy, &network);
         #[cfg(feature = "http")]
         let outgoing = crate::runtime::http::Outgoing::new(tenant, name, &live);
@@ -84,7 +88,7 @@ impl GuestState {
             config,
         };
         let mut store =
-            Store::new(code.component.engine(), bellwether_wasi::new_host(table, wasi, has_descriptors, Box::new(state)));
+            Store::new(code.component.engine(), bellwether_wasi::new_host(table, wasi.build(), has_descriptors, Box::new(state)));
         GuestMeter::attach(&mut store, Self::meter);
         store.epoch_deadline_callback(|store| Ok(end_epoch(store)));
         if let Some(observers) = tenant.runtime.observers.get() {
@@ -227,9 +231,8 @@ fn wasi(
     run: GuestRun,
     outputs: &Outputs,
     printed: &OutputQuota,
-    live: &Arc<LivePolicy>,
     policy: &GuestPolicy,
-) -> Result<(WasiCtx, NetworkAccess), GuestError> {
+) -> Result<WasiCtxBuilder, GuestError> {
     let mut wasi = WasiCtx::builder();
     wasi.arg(name).args(&run.args).envs(&policy.env);
     wasi.max_random_size(policy.get_call_limits().memory.min(wasmtime_wasi::random::DEFAULT_MAX_SIZE));
@@ -248,6 +251,5 @@ fn wasi(
         wasi.preopened_dir(host, guest, perms)
             .map_err(|why| GuestError::Directory { path: host.clone(), why: format!("{why:#}") })?;
     }
-    let network = NetworkAccess::grant(live, policy, &mut wasi);
-    Ok((wasi.build(), network))
+    Ok(wasi)
 }

@@ -140,7 +140,7 @@ fn may_look_up(policy: &GuestPolicy, name: &str) -> bool {
 pub(crate) struct NetworkAccess {
     /// Whether it has started with the grant `network`.
     is_whole: bool,
-    /// `None` if it has started without any host. The WASI context then allows nothing.
+    /// `None` if it has started without any host, or if the runtime allows no sockets. The WASI context then allows nothing.
     pub(crate) sockets: Option<Arc<Sockets>>,
     /// The names and turns of the lookups whose addresses a guest of WASI 0.2 can read, by the number of their stream.
     streams: HashMap<u32, (String, OwnedSemaphorePermit)>,

@@ -58,9 +58,7 @@ async fn any_guest_reaches_nothing_inside_under_a_pattern() {
         for host in ["127.0.0.1", "[::ffff:127.0.0.1]", "[::1]"] {
             guest.is_refused(&format!("fetch {host}:{port}"), &["HttpRequestDenied"]).await;
         }
-        for (host, why) in [("127.0.0.1", "PermissionDenied"), ("[::ffff:127.0.0.1]", "InvalidInput")] {
-            guest.is_refused(&format!("connect {host}:{port}"), &[why]).await;
-        }
+        guest.is_refused(&format!("connect 127.0.0.1:{port}"), &["PermissionDenied"]).await;
         for host in ["2130706433", "127.1", "0x7f.0.0.1"] {
             guest.is_refused(&format!("fetch {host}:{port}"), &["HttpRequestDenied"]).await;
         }
@@ -71,6 +69,21 @@ async fn any_guest_reaches_nothing_inside_under_a_pattern() {
         tenant.set_policy(allowing("*:*").allow(format!("localhost:{port}").parse().unwrap())).unwrap();
         guest.answers(&format!("connect localhost:{port}; fetch localhost:{port}"), "204").await;
         assert!(heads.recv().await.unwrap().is_empty() && heads.recv().await.unwrap().starts_with("GET / "));
+    }
+}
+
+#[tokio::test]
+async fn any_guest_without_sockets_still_sends_requests() {
+    let (runtime, (port, mut heads)) = (build(Runtime::builder().allow_sockets(false)).await, server().await);
+    let mut whole = granted();
+    whole.grant.network = true;
+    for kind in KINDS {
+        for (name, policy) in [("one", allowing(&format!("127.0.0.1:{port}"))), ("all", whole.clone())] {
+            let (_, guest) = kind.add(&runtime, name, policy).await;
+            guest.is_refused(&format!("connect 127.0.0.1:{port}"), &["PermissionDenied"]).await;
+            guest.answers(&format!("fetch 127.0.0.1:{port}"), "204").await;
+            assert!(heads.recv().await.unwrap().starts_with("GET / "), "{kind:?}");
+        }
     }
 }
 

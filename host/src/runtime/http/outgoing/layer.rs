@@ -5,8 +5,7 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
-use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -14,7 +13,8 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use tokio::time::{Instant, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tower_service::Service;
 use wasmtime_wasi_http::{RequestOptions, WasiBody};
 
@@ -47,8 +47,8 @@ struct Origin {
     options: RequestOptions,
     /// A layer can keep the extensions for any time, which must not keep the request open.
     open: Weak<OpenRequest>,
-    /// Each attempt has a clone, until it has the head of its response.
-    attempts: Weak<()>,
+    /// When the last attempt has ended. Each attempt has a receiver, until it has the head of its response.
+    attempts: watch::Sender<Instant>,
 }
 
 impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> Service<Request<B>> for OutgoingHttp {
@@ -63,16 +63,19 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> Service<Requ
     fn call(&mut self, mut request: Request<B>) -> Answer {
         Box::pin(async move {
             let Some(Origin { sender, options, open, attempts }) = request.extensions_mut().remove() else {
-                tracing::warn!(
-                    "the platform's layer has sent a request without a guest's rights: give it the extensions of the guest's request"
-                );
+                static WARNING: Once = Once::new();
+                WARNING.call_once(|| {
+                    tracing::warn!("the platform's layer has sent a request without a guest's rights: give it the extensions of the guest's request");
+                });
                 return Err(OutgoingError::ConfigurationError);
             };
-            let (open, _attempt) = open.upgrade().zip(attempts.upgrade()).ok_or(OutgoingError::HttpRequestDenied)?;
+            let (open, _running) = (open.upgrade().ok_or(OutgoingError::HttpRequestDenied)?, attempts.subscribe());
             // A layer that follows redirects lets a stranger choose the host.
             let permission = Some(Permission::new(&sender.policy, request.uri(), &open.log)?);
             let attempt = OpenRequest { permission, ..OpenRequest::default() };
-            sender.send(request.map(boxed), options, Arc::new(attempt), &open.log).await
+            let sent = sender.send(request.map(boxed), options, Arc::new(attempt), &open.log).await;
+            attempts.send_replace(Instant::now());
+            sent
         })
     }
 }
@@ -109,19 +112,26 @@ impl PlatformLayer {
         caller: Caller,
     ) -> Result<Response<WasiBody>, OutgoingError> {
         refuse_echo(&request)?;
-        let (mut request, attempts) =
-            (request.map(|body| RequestBody::wrap(body, Upload::default(), Arc::clone(open))), Arc::new(()));
-        let origin = Origin { sender: sender.clone(), options, open: Arc::downgrade(open), attempts: Arc::downgrade(&attempts) };
+        let (upload, attempts) = (Upload::default(), watch::Sender::new(Instant::now()));
+        let mut request = request.map(|body| RequestBody::wrap(body, upload.clone(), Arc::clone(open)));
+        let origin = Origin { sender: sender.clone(), options, open: Arc::downgrade(open), attempts: attempts.clone() };
         request.extensions_mut().insert(origin);
         request.extensions_mut().insert(caller);
-        let mut answer = pin!(open.while_allowed((*self.0)(request)));
-        let response = loop {
-            match timeout(options.first_byte_timeout.unwrap_or(TIMEOUT), &mut answer).await {
-                Ok(response) => break response?,
-                // An attempt has its own time-outs, which allow for a long upload.
-                Err(_) if Arc::strong_count(&attempts) > 1 => {}
-                Err(_) => return Err(OutgoingError::ConnectionReadTimeout),
+        // Neither an upload that makes progress counts, nor an attempt, which has its own time-outs.
+        let due = || after(upload.waits_since(*attempts.borrow()), options.first_byte_timeout.unwrap_or(TIMEOUT));
+        let silence = async {
+            loop {
+                sleep_until(due()).await;
+                attempts.closed().await;
+                if due() <= Instant::now() {
+                    break;
+                }
             }
+        };
+        let response = tokio::select! {
+            biased;
+            response = open.while_allowed((*self.0)(request)) => response?,
+            () = silence => return Err(OutgoingError::ConnectionReadTimeout),
         };
         let first_byte = options.first_byte_timeout.map(|time| after(Instant::now(), time));
         Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(open), first_byte, options.between_bytes_timeout)))
@@ -147,4 +157,47 @@ fn code(why: impl Into<BoxError>) -> OutgoingError {
         },
         |code| *code,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::time::Duration;
+
+    use futures_util::StreamExt as _;
+    use http_body::Frame;
+    use http_body_util::StreamBody;
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::runtime::http::outgoing::Outgoing;
+    use crate::{GuestPolicy, GuestRun, Runtime};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn layer_has_the_guests_first_byte_timeout_from_the_end_of_the_upload() {
+        let runtime = Runtime::builder().pooled_instances(0).build().await.unwrap();
+        let tenant = runtime.tenant("a", GuestPolicy::default()).unwrap();
+        let sender = Outgoing::new(&tenant, "b", &tenant.policy_for(&GuestRun::default())).sender;
+        for (pause, is_answered) in [(SECOND, true), (3 * SECOND, false)] {
+            let layer = PlatformLayer::new(tower::service_fn(move |request: Request<WasiBody>| async move {
+                request.into_body().collect().await?;
+                sleep(pause).await;
+                Ok::<_, OutgoingError>(Response::new(WasiBody::default()))
+            }));
+            let parts = futures_util::stream::iter(0..5).then(async |_| {
+                sleep(3 * SECOND).await;
+                Ok(Frame::data(Bytes::from_static(b"part")))
+            });
+            let options = RequestOptions { first_byte_timeout: Some(2 * SECOND), ..RequestOptions::default() };
+            let (request, caller) = (Request::new(StreamBody::new(parts).boxed_unsync()), Caller::new(&"a".into(), &"b".into()));
+            let sent = layer.send(request, options, &Arc::default(), &sender, caller).await;
+            assert_eq!(
+                sent.map(drop).map_err(|why| matches!(why, OutgoingError::ConnectionReadTimeout)),
+                if is_answered { Ok(()) } else { Err(true) }
+            );
+        }
+    }
 }

@@ -71,13 +71,13 @@ struct RefusalLog {
 }
 
 impl RefusalLog {
-    fn denied(&self, target: &Uri, cause: &str) {
+    fn denied(&self, target: &Uri, caution: &str) {
         if let Some((host, port)) = host_and_port(target)
             && !self.is_used.swap(true, Relaxed)
         {
             tracing::warn!(
                 guest = &*self.guest,
-                "a guest's request is denied{cause}: to permit it, give `--allow {host}:{port}`, or add that to its `allow`"
+                "a guest's request is denied: to permit it, give `--allow {host}:{port}`, or add that to its `allow`{caution}"
             );
         }
     }
@@ -212,7 +212,7 @@ impl Sender {
         }
         let sent = open.while_allowed(send(pools, request, options, Arc::clone(&open))).await;
         if matches!(sent, Err(Error::DestinationIpProhibited)) && *reach == Reach::Public {
-            log.denied(target, ", because a pattern reaches only public addresses");
+            log.denied(target, ". That name leads inside your network, where no pattern does: add it only if you control it");
         }
         sent
     }

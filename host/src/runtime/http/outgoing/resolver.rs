@@ -3,13 +3,14 @@
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::dns::Name;
 use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 use tower_service::Service;
 
 use crate::runtime::allowed_host::Reach;
@@ -45,23 +46,27 @@ impl Resolver {
     /// The resolver for the name of a proxy. The proxy can choose any address of the target, so all have to be within reach. A name
     /// that is unknown here is left to the proxy, because many networks have no other way to public names.
     pub(super) async fn for_proxy_to(self, target: &Uri) -> Result<Self, NotPublic> {
-        if self.reach == Reach::Public
-            && let Ok(found) = self.find(target.host().unwrap_or_default().to_owned()).await
-            && !found.iter().all(|address| self.reach.includes(address.ip()))
-        {
-            return Err(NotPublic);
+        static WARNING: Once = Once::new();
+        if self.reach == Reach::Public {
+            WARNING.call_once(|| {
+                tracing::warn!("a proxy connects for guests whose `allow` has a pattern: have that proxy refuse addresses inside your network");
+            });
+            let found = self.find(target.host().unwrap_or_default().to_owned()).await.unwrap_or_default();
+            if !found.iter().all(|address| self.reach.includes(address.ip())) {
+                return Err(NotPublic);
+            }
         }
         Ok(Self { reach: Reach::Anywhere, ..self })
     }
 
     async fn find(&self, name: String) -> io::Result<Vec<SocketAddr>> {
         let (turn, look_up) = (Arc::clone(&self.turns).acquire_owned().await, self.look_up);
-        // The thread goes on even if the request has ended.
+        // A lookup that has begun goes on even if its request has ended.
         let lookup = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             look_up(&name)
         });
-        lookup.await?
+        AbortOnDropHandle::new(lookup).await?
     }
 }
 
@@ -146,6 +151,20 @@ mod tests {
     async fn pattern_finds_only_the_public_addresses_of_a_name() {
         let found = Resolver::new(Reach::Public, zone).call("mixed.test".parse().unwrap()).await.unwrap();
         assert_eq!(found.as_slice(), zone("public.test").unwrap());
+    }
+
+    #[test]
+    fn lookup_that_has_not_begun_ends_with_its_request() {
+        static LOOKED_UP: AtomicUsize = AtomicUsize::new(0);
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let (_entered, (release, wait)) = (runtime.enter(), std::sync::mpsc::channel::<()>());
+        runtime.spawn_blocking(move || wait.recv());
+        let resolver = Resolver::new(Reach::Anywhere, |name| zone(name).inspect(|_| _ = LOOKED_UP.fetch_add(1, SeqCst)));
+        let find = || resolver.find("inside.test".to_owned());
+        assert!(futures_util::FutureExt::now_or_never(find()).is_none());
+        drop(release);
+        runtime.block_on(find()).unwrap();
+        assert_eq!(LOOKED_UP.load(SeqCst), 1);
     }
 
     #[tokio::test]
