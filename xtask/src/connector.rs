@@ -58,7 +58,11 @@ fn build(steps: &Steps, program: &Path, language: &Language, source: &str) -> Re
     ensure!(shell.read_file(own.join(source))?.lines().count() < LINES, "{source} must have fewer than {LINES} lines");
     let _there = shell.push_dir(language.create_for_world(steps, program, "connector", &world)?);
     cmd!(shell, "cp -R {own}/. .").quiet().run()?;
-    let install = if language.name == RUST.name { "cargo add --quiet $(cat dependencies.txt)" } else { language.install };
-    sh(steps, &[install, language.test, language.build].join("\n"))?;
+    let prepare = match language.name {
+        "rust" => "cargo add --quiet $(cat dependencies.txt)",
+        "python" => ".venv/bin/componentize-py --wit-path wit --world plugin bindings build/types; export MYPYPATH=build/types",
+        _ => "",
+    };
+    sh(steps, &[language.install, prepare, language.test, language.build].join("\n"))?;
     Ok(language.component(steps, "connector"))
 }

@@ -58,12 +58,12 @@ async fn main() -> anyhow::Result<ExitCode> {
     if let Some(done) = bellwether::runtime::compiler_process() {
         return Ok(done); // this process has compiled a component for the service, within limits
     }
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
     let config = Config::load(std::env::args_os().nth(1).context("name the configuration: example-connector bellwether.toml")?)?;
     let guests: Vec<_> = config.guests().cloned().collect();
     let credentials = Credentials::of(&guests)?;
     let layer = MapRequestLayer::new(move |request| credentials.add_to(request));
-    let runtime = config.into_builder()?.outgoing_http_layer(layer).build().await?;
+    let runtime = config.into_builder()?.outgoing_http_layer(layer).allow_sockets(false).build().await?;
 
     let functions = runtime.platform_functions(|linker| Connector::add_to_linker::<_, HasSelf<Platform>>(linker, Host::own))?;
     let log = GuestRun::default().output_lines(|line| eprintln!("[{}] {}", line.tenant, line.text));

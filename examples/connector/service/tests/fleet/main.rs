@@ -58,10 +58,10 @@ async fn fleet_forwards_each_event_once_with_one_token_and_within_the_rate() {
     }
 
     let log = services.log();
-    assert!(log.contains(&format!("waited for a response of {address}")) && !log.contains("s3cret"), "{}", services.remarks());
+    assert!(log.contains(&format!("an open request to {address}")) && !log.contains("s3cret"), "{}", services.remarks());
     for (tenant, events) in [("ada", EVENTS + 2), ("bob", EVENTS)] {
         assert_eq!(log.matches(&format!("{tenant} is billed")).count(), events);
-        assert_eq!(log.matches(&format!("[{tenant}] ")).count(), events, "{}", services.remarks());
+        assert_eq!(log.matches(&format!("[{tenant}] forwarded the event")).count(), events, "{}", services.remarks());
     }
     assert_eq!(upstream.record().complaints, [""; 0]);
 }
@@ -94,6 +94,8 @@ fn check_account(upstream: &Upstream, tenant: &str) {
     }
     assert!(burst <= f64::from(CAPACITY + SENDERS), "{tenant} was {burst} requests ahead of its rate");
     let (tokens, revoked) = (account.tokens.len(), account.tokens.iter().filter(|token| token.is_revoked).count());
-    println!("{tenant}: the upstream got each of {EVENTS} events once, in bursts of up to {burst:.0} within {RATE} a second");
+    println!(
+        "{tenant}: the upstream got each of {EVENTS} events once, and was at most {burst:.0} requests ahead of {RATE} a second"
+    );
     println!("{tenant}: {tokens} tokens: the first, {revoked} after a revocation, and {} after an expiry", tokens - 1 - revoked);
 }
