@@ -32,7 +32,7 @@ impl OwnWorld {
             match packages.find(|package| package.name.namespace == "wasi" && package.name.name == "config") {
                 // It makes no difference if the platform's world imports it too.
                 Some(own) if own.interfaces.contains_key("store") => {
-                    lines.push(format!("import {};", own.name.interface_id("store")))
+                    lines.push(format!("import {};", own.name.interface_id("store")));
                 }
                 Some(_) => {}
                 None => {

@@ -81,15 +81,15 @@ impl<'a> Policy<'a> {
         let default = to_millis(expire)?;
         let max = shorter(self.get(|it| it.max_expire).flatten(), own.max_expire.flatten());
         let max = max.map(|time| Millis::new("max-expire", time)).transpose()?;
-        let expiry = Expiry { default, pinned: self.pins(Pinned::Expire), max, rules };
-        expiry.exact_lifetime(None)?;
+        let lifetimes = Expiry { default, pinned: self.pins(Pinned::Expire), max, rules };
+        lifetimes.exact_lifetime(None)?;
         let rate = self.get(|it| it.rate);
         rate.map(Rate::check).transpose()?;
         let stage = |kind| {
             self.choose(Pinned::stage(kind), self.stage(kind).named(kind), own.chosen_stage(kind).cloned(), ToString::to_string)
         };
         Ok(ResolvedSettings {
-            expiry,
+            expiry: lifetimes,
             rate: RateSetting { default: rate, is_pinned: self.pins(Pinned::Rate) },
             update_timeout: self.complete(own, |it| it.update_timeout).unwrap_or(UPDATE_TIMEOUT),
             fills_in_background: self.complete(own, |it| it.fill_in_background).unwrap_or(false),

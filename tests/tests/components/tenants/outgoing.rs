@@ -145,10 +145,10 @@ async fn layer_that_hangs_ends_with_the_deadline_or_the_host() {
     let runtime = with_layer(move |request, _| {
         let alive = counted.upgrade();
         async move {
-            let _alive = alive;
             if request.uri().host() == Some("head.test") {
                 pending::<()>().await;
             }
+            drop(alive);
             let frames = futures_util::stream::pending::<Result<http_body::Frame<Bytes>, OutgoingError>>();
             Ok(Response::new(StreamBody::new(frames).boxed_unsync()))
         }

@@ -176,7 +176,9 @@ impl Outgoing {
             memory.grow(REQUEST_BYTES.into()).map_err(|quota| refuse(quota.to_string()))?;
         }
         let upstream = host_and_port(target).map(|(host, port)| format!("{host}:{port}").into());
-        upstream.iter().for_each(|upstream| call.upstreams.insert(Arc::downgrade(upstream)));
+        if let Some(upstream) = &upstream {
+            call.upstreams.insert(Arc::downgrade(upstream));
+        }
         Ok(Arc::new(OpenRequest { log: Arc::clone(log), _memory: memory, _upstream: upstream, permission }))
     }
 

@@ -62,11 +62,11 @@ impl Resolver {
     async fn find(&self, name: String) -> io::Result<Vec<SocketAddr>> {
         let (turn, look_up) = (Arc::clone(&self.turns).acquire_owned().await, self.look_up);
         // A lookup that has begun goes on even if its request has ended.
-        let lookup = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             look_up(&name)
         });
-        AbortOnDropHandle::new(lookup).await?
+        AbortOnDropHandle::new(task).await?
     }
 }
 
