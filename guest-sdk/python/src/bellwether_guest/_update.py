@@ -132,7 +132,8 @@ class Update:
 def _check_result(result: object, allow_none: bool) -> None:
     if result is None and not allow_none:
         raise InvalidError("the function of `update` returned None: return the new value, KEEP or DELETE, or give `allow_none=True` to store None")
-    if inspect.iscoroutine(not_computed(result)):
+    not_computed(result)
+    if inspect.iscoroutine(result):
         # Python would also warn that nobody has awaited it.
         result.close()
         raise InvalidError("the function of `update` is asynchronous: give an ordinary function")

@@ -650,8 +650,7 @@ def computation_chooses_the_expiry_and_adds_tags(_):
     assert cache.get_or_compute("a", lambda: Computed("text"), expire=lambda value: 25 * len(value)) == cache.get("a") == "text"
     assert 90 < cache.ttl("a") <= 100
     assert "one expiry" in fails(InvalidError, cache.get_or_compute_many, ["b"], lambda _: [Computed(1)])
-    for call, argument in [(cache.set, Computed(1)), (cache.set_if_absent, Computed(1)), (cache.update, lambda _: Computed(1))]:
-        assert "only a computation" in fails(InvalidError, call, "b", argument) and not cache.exists("b")
+    assert "only a computation" in fails(InvalidError, cache.set, "b", Computed(1)) and not cache.exists("b")
 
 
 @case

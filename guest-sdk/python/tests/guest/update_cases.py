@@ -14,6 +14,7 @@ from bellwether_guest import (
     KEEP,
     MISSING,
     Cache,
+    Computed,
     Decision,
     DecodeError,
     EncodeError,
@@ -291,6 +292,8 @@ def update_takes_its_expiry_from_its_result(_):
     fails(OSError, cache.update, "a", lambda _: 8, expire=broken)
     for unusable in (0, -1, "1"):
         fails(InvalidError, cache.update, "a", lambda _: 8, expire=lambda _, time=unusable: time)
+    for call, argument in [(cache.set_if_absent, Computed(1)), (cache.update, lambda _: Computed(1))]:
+        assert "only a computation" in fails(InvalidError, call, "b", argument) and not cache.exists("b")
     assert cache.update("a", lambda _: KEEP, expire=never) is KEEP and cache.get("a") == 7
     assert cache.update("a", lambda _: DELETE, expire=never) is DELETE
 
