@@ -18,6 +18,9 @@ const TENANTS: [&str; 2] = ["ada", "bob"];
 /// The events of each tenant. Both use the same ids.
 const EVENTS: usize = 500;
 
+/// The further events that one tenant gets without duplicates. A plugin without a limiter would pass the rate with these.
+const RUSH: usize = 200;
+
 /// The deliveries that a tenant has under way.
 const SENDERS: u8 = 12;
 
@@ -42,7 +45,14 @@ async fn fleet_forwards_each_event_once_with_one_token_and_within_the_rate() {
     join_all(TENANTS.map(|tenant| send_each_event_three_times(&services, &upstream, tenant))).await;
     println!("{} deliveries to two processes took {:.1?}", 3 * EVENTS * TENANTS.len(), began.elapsed());
     for tenant in TENANTS {
-        check_account(&upstream, tenant);
+        check_events_and_tokens(&upstream, tenant);
+    }
+    let rush = stream::iter(EVENTS..EVENTS + RUSH).map(async |id| {
+        assert_eq!(services.deliver(id, "bob", "bob", &id.to_string()).await, "200 forwarded", "{}", services.remarks());
+    });
+    rush.buffer_unordered(SENDERS.into()).count().await;
+    for tenant in TENANTS {
+        check_rate(&upstream, tenant);
     }
 
     for (tenant, signer) in [("ada", "bob"), ("bob", "ada")] {
@@ -59,7 +69,7 @@ async fn fleet_forwards_each_event_once_with_one_token_and_within_the_rate() {
 
     let log = services.log();
     assert!(log.contains(&format!("an open request to {address}")) && !log.contains("s3cret"), "{}", services.remarks());
-    for (tenant, events) in [("ada", EVENTS + 2), ("bob", EVENTS)] {
+    for (tenant, events) in [("ada", EVENTS + 2), ("bob", EVENTS + RUSH)] {
         assert_eq!(log.matches(&format!("{tenant} is billed")).count(), events);
         assert_eq!(log.matches(&format!("[{tenant}] forwarded the event")).count(), events, "{}", services.remarks());
     }
@@ -79,23 +89,24 @@ async fn send_each_event_three_times(services: &Services, upstream: &Upstream, t
     assert_eq!(deliveries.buffer_unordered(SENDERS.into()).collect::<Vec<_>>().await.iter().sum::<usize>(), EVENTS);
 }
 
-fn check_account(upstream: &Upstream, tenant: &str) {
+fn check_events_and_tokens(upstream: &Upstream, tenant: &str) {
     let record = upstream.record();
     let account = &record.accounts[tenant];
     let mut events: Vec<usize> = account.events.iter().map(|id| id.parse().unwrap()).collect();
     events.sort_unstable();
     assert_eq!((events, &record.complaints), ((0..EVENTS).collect(), &Vec::new()));
+    let (tokens, revoked) = (account.tokens.len(), account.tokens.iter().filter(|token| token.is_revoked).count());
+    println!("{tenant}: the upstream got each of {EVENTS} events once");
+    println!("{tenant}: {tokens} tokens: the first, {revoked} after a revocation, and {} after an expiry", tokens - 1 - revoked);
+}
 
+fn check_rate(upstream: &Upstream, tenant: &str) {
     // A bucket that loses the rate. Each sender can be late with one request that the limiter has allowed.
     let (mut level, mut burst) = (1.0_f64, 1.0_f64);
-    for pair in account.arrivals.windows(2) {
+    for pair in upstream.record().accounts[tenant].arrivals.windows(2) {
         level = (level - RATE * (pair[1] - pair[0]).as_secs_f64()).max(0.0) + 1.0;
         burst = burst.max(level);
     }
     assert!(burst <= f64::from(CAPACITY + SENDERS), "{tenant} was {burst} requests ahead of its rate");
-    let (tokens, revoked) = (account.tokens.len(), account.tokens.iter().filter(|token| token.is_revoked).count());
-    println!(
-        "{tenant}: the upstream got each of {EVENTS} events once, and was at most {burst:.0} requests ahead of {RATE} a second"
-    );
-    println!("{tenant}: {tokens} tokens: the first, {revoked} after a revocation, and {} after an expiry", tokens - 1 - revoked);
+    println!("{tenant}: at most {burst:.0} requests ahead of {RATE} a second");
 }
