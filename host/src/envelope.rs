@@ -87,6 +87,7 @@ mod cipher;
 mod digests;
 mod header;
 mod layout;
+mod stamp;
 mod tags;
 
 #[doc(hidden)]
@@ -96,6 +97,7 @@ pub use cipher::{KeyId, key_id};
 pub use digests::{Digest, Digests, digests};
 pub(crate) use header::ClaimMark;
 pub use header::{Claim, EntryHeader, EntryOrigin, has_no_value};
+pub(crate) use stamp::{Stamp, WritingStages, payload_range};
 #[cfg(feature = "redis")]
 pub(crate) use tags::section as tag_section;
 pub use tags::{Generation, Tag, TagState, is_tagged, tags};

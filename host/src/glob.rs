@@ -138,6 +138,11 @@ impl Glob {
         false
     }
 
+    /// The pattern for all texts that contain this one.
+    pub(crate) fn containing(part: &str) -> Self {
+        Self { tokens: [Token::Run].into_iter().chain(part.chars().map(Token::Char)).chain([Token::Run]).collect() }
+    }
+
     /// Converts the pattern for texts into one for their stored form. `stored` gives the stored form of a character; stored texts can have
     /// any suffix. The result may match more than necessary. It has only a few `*`, because some servers need exponential time for many.
     #[must_use]

@@ -39,6 +39,8 @@ pub const MAX_NAME: usize = 512;
 /// The start of all keys of caches, after the prefix.
 pub const CACHES: &str = "cache:";
 
+const TENANTS: &str = "tenant:";
+
 /// Marks the additional keys of a lock.
 pub(crate) const COMPANION: &str = ":bellwether:";
 
@@ -259,6 +261,17 @@ impl Hash for LockKeys {
 pub fn entry_prefix(prefix: &Prefix, name: &str) -> Result<String, Error> {
     check_name("cache name", name)?;
     Ok(format!("{}{CACHES}{}:", prefix.0, escape(name)))
+}
+
+/// The prefix of a tenant whose policy has none.
+#[cfg(feature = "component")]
+pub(crate) fn prefix_of_tenant(id: &str) -> String {
+    format!("{TENANTS}{}:", escape(id))
+}
+
+/// The id of the tenant that gets this prefix by default.
+pub(crate) fn tenant_of_prefix(prefix: &str) -> Option<std::borrow::Cow<'_, str>> {
+    unescape(prefix.strip_prefix(TENANTS)?.strip_suffix(':').filter(|id| !id.contains(':'))?)
 }
 
 /// The part of a key that alone determines its slot: the text between the first `{` and the next `}`, unless it is empty (Redis Cluster

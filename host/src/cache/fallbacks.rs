@@ -43,6 +43,9 @@ pub(super) struct Warnings {
     pub(super) buckets: OncePerName,
     /// The caches of which the log has said that their pinned expiry weakens a rate.
     pub(super) weakened_rates: OncePerName,
+    /// The tenants and caches of which the log has said that they lack a key of the platform.
+    #[cfg(feature = "component")]
+    pub(super) replaced_keys: OncePerName,
     /// For outages, which all tenants have at once.
     of_store: Option<Arc<Self>>,
 }

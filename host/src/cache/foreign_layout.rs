@@ -56,12 +56,11 @@ impl Caches {
         Ok(())
     }
 
-    fn layouts(&self) -> impl Iterator<Item = (&String, &ForeignLayout)> {
+    pub(super) fn layouts(&self) -> impl Iterator<Item = (&String, &ForeignLayout)> {
         self.settings.iter().filter_map(|(name, settings)| Some((name, settings.layout.as_ref()?)))
     }
 
     /// The key prefixes of all caches.
-    #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
     pub(crate) fn foreign_keys(&self) -> KeyPrefixes {
         self.layouts().fold(KeyPrefixes::default(), |all, (_, layout)| all.and(&layout.key_prefixes))
     }

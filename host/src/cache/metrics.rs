@@ -16,6 +16,9 @@
 //! | `bellwether_cache_errors_total` | counter | `stage` | calls that failed |
 //! | `bellwether_cache_operation_seconds` | histogram | `operation` | duration of calls, including failed ones |
 //!
+//! `bellwether_cache_undecryptable_total` counts the reads that fail because of encryption. Its only label is `reason`: `unknown_key`,
+//! `retired_key`, `not_authentic` or `not_encrypted`.
+//!
 //! - `cache`: the name if it is in [`super::Caches::with_names_in_metrics`], else `other`. Programs can create any number of names, and
 //!   recorders keep every combination of labels for ever.
 //! - `outcome` of a read:
@@ -46,7 +49,7 @@ use futures_util::FutureExt as _;
 use tokio::time::Instant;
 
 use crate::envelope::EntryHeader;
-use crate::error::{Error, Limit, StageKind, UnavailableReason};
+use crate::error::{Corrupt, Error, Limit, StageKind, UnavailableReason};
 use crate::stage::one_build;
 use crate::telemetry::recorders::{Metric, RaisedGauge, to_recorders};
 
@@ -62,6 +65,7 @@ const TAKES: &str = "bellwether_cache_takes_total";
 const WAIT: &str = "bellwether_cache_wait_seconds";
 const LONG_WAITS: &str = "bellwether_cache_long_waits";
 const ERRORS: &str = "bellwether_cache_errors_total";
+const UNDECRYPTABLE: &str = "bellwether_cache_undecryptable_total";
 const SECONDS: &str = "bellwether_cache_operation_seconds";
 
 /// Describes the metrics to the recorder. [`super::Caches::new`] does that; call it again if the recorder is installed later.
@@ -79,7 +83,31 @@ pub fn describe() {
         describe_histogram!(WAIT, Unit::Seconds, "waits for a value that another caller computes");
         describe_gauge!(LONG_WAITS, Unit::Count, "lookups that have waited for over 10 s, and still do");
         describe_counter!(ERRORS, Unit::Count, "calls that failed");
+        describe_counter!(UNDECRYPTABLE, Unit::Count, "reads of entries that cannot be decrypted");
         describe_histogram!(SECONDS, Unit::Seconds, "duration of calls");
+    }
+}
+
+const UNDECRYPTABLE_REASONS: [&str; 4] = ["unknown_key", "retired_key", "not_authentic", "not_encrypted"];
+
+/// Counts an entry that cannot be decrypted, also if its caller gets a computed value instead of the error.
+pub(super) fn count_undecryptable(why: &Error) {
+    let [unknown_key, retired_key, not_authentic, not_encrypted] = UNDECRYPTABLE_REASONS;
+    let reason = match why {
+        Error::Corrupt(Corrupt::UnknownEncryptionKey { .. }) => unknown_key,
+        Error::Corrupt(Corrupt::RetiredEncryptionKey { .. }) => retired_key,
+        Error::Corrupt(Corrupt::NotAuthentic { .. }) => not_authentic,
+        Error::Corrupt(Corrupt::NotEncrypted { .. }) => not_encrypted,
+        _ => return,
+    };
+    Metric::new(UNDECRYPTABLE, &[("reason", reason)]).count(1);
+}
+
+/// Gives those counters a value, so that an alert sees their first change.
+#[cfg(feature = "component")]
+pub(crate) fn start_undecryptable() {
+    for reason in UNDECRYPTABLE_REASONS {
+        Metric::new(UNDECRYPTABLE, &[("reason", reason)]).count(0);
     }
 }
 

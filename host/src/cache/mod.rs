@@ -35,6 +35,7 @@
 //! | tell values apart that one key has for different inputs | [`Key::with_content`] |
 //! | keep the entries of two releases apart | [`CacheBuilder::version`] |
 //! | encrypt values | `CacheSettings::encryption`, with the feature `encryption` |
+//! | list all caches, or move their entries to another key or stage | [`Caches::inventory`] |
 //! | share entries with another program | [`EnvelopeChoice::None`], [`ForeignLayout`] |
 //! | decide what happens while the store is unavailable | [`CacheSettings::compute_without_store`], [`CacheSettings::stale_copies`] |
 //! | decide for all callers and guests | [`Caches::with_defaults`], [`Caches::with_settings`] |
@@ -96,6 +97,7 @@ mod freshness;
 #[cfg(feature = "http-cache")]
 mod http_hooks;
 mod inspect;
+mod inventory;
 mod key;
 pub mod metrics;
 mod near;
@@ -123,6 +125,9 @@ pub use compute::ComputeError;
 pub use encryption::{EncryptionKey, KeySet, Keyring, PlainEntries};
 pub use foreign_layout::ForeignLayout;
 pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked, Stats};
+pub use inventory::{
+    EntryGroup, EntryState, Inventory, LeftEntries, RewriteOptions, RewriteReport, StoredCache, StoredFormat, StoredStage,
+};
 pub use key::{Content, Key};
 pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
 pub use rate_limiter::RateLimiter;
@@ -290,6 +295,12 @@ impl Caches {
         let tenant = self.tenant_memory.as_ref().and_then(|tenant| tenant.current());
         let memory = tenant.map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
         Self { store: self.store.taking_turns(), read_memory: Some(memory), ..self }
+    }
+
+    /// The start of their keys in the store.
+    #[must_use]
+    pub fn prefix(&self) -> &Prefix {
+        &self.prefix
     }
 
     /// The stages to choose from.

@@ -120,7 +120,7 @@ impl<'a> Policy<'a> {
 
     /// The platform's keys are always pinned.
     pub(super) fn keyring(self, own: &'a CacheSettings) -> Result<Option<&'a Keyring>, Denied> {
-        match (self.get(|it| it.encryption.as_ref()).and_then(Option::as_ref), &own.encryption) {
+        match (self.platform_keyring(), &own.encryption) {
             (None, Some(own)) => Ok(own.as_ref()),
             (platform, Some(own)) if own.as_ref() != platform => {
                 let wish = if own.is_some() { "other keys" } else { "none" };
@@ -128,6 +128,10 @@ impl<'a> Policy<'a> {
             }
             (platform, _) => Ok(platform),
         }
+    }
+
+    pub(super) fn platform_keyring(self) -> Option<&'a Keyring> {
+        self.get(|it| it.encryption.as_ref())?.as_ref()
     }
 
     pub(super) fn pins(self, setting: Pinned) -> bool {

@@ -27,6 +27,8 @@ mod formats;
 mod guest_calls;
 mod herd;
 mod inspect;
+#[cfg(feature = "encryption")]
+mod inventory;
 mod late_callers;
 mod long_waits;
 mod lookup;

@@ -5,6 +5,8 @@
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "the present way is documented")]
 
 pub(crate) mod caches;
+#[cfg(all(feature = "component", feature = "encryption"))]
+mod config;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(feature = "component")]

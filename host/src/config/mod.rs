@@ -19,6 +19,7 @@ mod file;
 mod fixed;
 mod guests;
 mod http;
+mod owners;
 mod registries;
 mod schema;
 mod secret;
@@ -28,6 +29,8 @@ mod units;
 pub use fixed::FixedSettings;
 pub use guests::ConfiguredGuest;
 pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, RouteMatch, TrustedProxy};
+#[doc(hidden)]
+pub use owners::ConfiguredOwners;
 
 /// The configuration version that this program supports.
 pub const VERSION: u32 = 1;
@@ -35,7 +38,7 @@ pub const VERSION: u32 = 1;
 /// A checked configuration.
 #[derive(Debug)]
 pub struct Config {
-    runtime: RuntimeBuilder,
+    pub(crate) runtime: RuntimeBuilder,
     store: ConfiguredStore,
     lock_store: Option<Box<ConfiguredStore>>,
     guest_policy: GuestPolicy,
@@ -160,20 +163,7 @@ impl Config {
         self.runtime.keyrings().next().is_some() || self.policies().any(|policy| policy.keyring.is_some())
     }
 
-    /// The keys of the guest to which a cache belongs, for a tool that uses its entries. `prefix` replaces that of the store.
-    #[cfg(feature = "encryption")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn guest_keyring(&self, prefix: Option<&str>, cache: &str) -> Option<&crate::cache::Keyring> {
-        let prefix = prefix.map_or(Some(""), |whole| whole.strip_prefix(&self.runtime.prefix))?;
-        // Without a prefix of its own, a guest has only the caches that it is granted.
-        let owners = self.policies().filter(|it| it.prefix == prefix && (!prefix.is_empty() || it.grant.caches.contain(cache)));
-        let routes = self.http.routes.iter().filter(|route| prefix.is_empty() && route.cache() == Some(cache));
-        let handlers = routes.filter_map(|route| Some(self.guest(route.guest())?.policy()));
-        handlers.chain(owners).find_map(GuestPolicy::get_encryption)
-    }
-
-    fn policies(&self) -> impl Iterator<Item = &GuestPolicy> {
+    pub(crate) fn policies(&self) -> impl Iterator<Item = &GuestPolicy> {
         self.guests().map(ConfiguredGuest::policy).chain([&self.guest_policy])
     }
 

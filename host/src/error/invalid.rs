@@ -390,6 +390,27 @@ pub enum Invalid {
         /// The capacity of the rate.
         capacity: u32,
     },
+    /// A cache has several possible owners, which would write an entry differently.
+    #[error(
+        "the cache {cache:?} under the prefix {prefix:?} can belong to {owners}, whose keys or stages differ: name its owner"
+    )]
+    UnclearOwner {
+        /// The whole prefix of the cache.
+        prefix: String,
+        /// Its name.
+        cache: String,
+        /// The owners, in words.
+        owners: String,
+    },
+    /// A rewrite has found entries under a prefix that none of its tenants has.
+    #[error("the owner of the prefix {prefix:?} is unknown, and may have other keys or stages: rewrite with its settings")]
+    UnknownOwner {
+        /// The whole prefix.
+        prefix: String,
+    },
+    /// A rewrite would store an encrypted entry plain.
+    #[error("the entry would be stored plain, because `plain_entries` is \"write\": correct that setting, or ask to decrypt")]
+    WouldDecrypt,
 }
 
 /// What is wrong with bytes that should be one CBOR data item.

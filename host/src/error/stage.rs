@@ -98,4 +98,7 @@ pub enum StageFault {
     /// The process has no room for an instance.
     #[error(transparent)]
     NoRoom(super::NoRoom),
+    /// A rewrite has read back another value than it gave to the stage.
+    #[error("it reads back another value: correct the stage, or set or delete the entry")]
+    Inexact,
 }

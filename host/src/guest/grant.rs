@@ -84,6 +84,14 @@ impl Names {
         }
     }
 
+    /// Whether the set contains all names of another one. In doubt it does not.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        let own = self.patterns();
+        other.patterns().iter().all(|pattern| own.iter().any(|own| own.covers(pattern)))
+    }
+
     /// The same set as patterns.
     pub(crate) fn patterns(&self) -> Vec<Glob> {
         match self {

@@ -29,6 +29,7 @@ use crate::store::Store;
 
 mod allowed_host;
 mod builder;
+mod cache_owners;
 mod call;
 mod error;
 pub(crate) mod former_rights;
@@ -36,6 +37,7 @@ mod guest;
 #[cfg(feature = "http")]
 mod http;
 mod instance;
+mod key_report;
 mod limiter;
 mod load;
 pub mod metrics;

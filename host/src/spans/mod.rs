@@ -109,7 +109,7 @@ impl ErrorType for StageFault {
             Self::Trapped(_) => "trapped",
             Self::Deadline(_) => "deadline",
             Self::Memory { .. } => "memory",
-            Self::Output { .. } | Self::NotCbor(_) => "output",
+            Self::Output { .. } | Self::NotCbor(_) | Self::Inexact => "output",
             Self::Busy { .. } | Self::Start(_) | Self::NoRoom(_) => "start",
             Self::Quota(_) => "quota",
             Self::Closed(_) | Self::Removed => "closed",

@@ -1,12 +1,14 @@
 //! The operations of a store on cache entries and their tags, with their requests and answers.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
+use tokio::sync::mpsc;
 
-use super::browse::{Browse, ScanCallback};
+use super::browse::{Browse, ScanCallback, ScannedEntry};
 use super::{InvalidationListener, Reply, TakeRequest, Tracking, Watch};
 use crate::clock::Millis;
 use crate::envelope::{Claim, Envelope, Generation, Tag};
@@ -30,6 +32,14 @@ pub trait EntryStore: Send + Sync {
     /// The default reads all entries, and then drops those that are too large.
     fn get_within<'a>(&'a self, keys: &'a [String], sizes: &'a [usize]) -> Reply<'a, Vec<Result<Option<Bytes>, usize>>> {
         Box::pin(async move { Ok(self.get_many(keys).await?.into_iter().zip(sizes).map(within).collect()) })
+    }
+
+    /// The first `size` bytes of several entries, in one round trip per node. A key that holds no bytes counts as missing.
+    ///
+    /// The default reads the whole entries.
+    fn get_starts<'a>(&'a self, keys: &'a [String], size: usize) -> Reply<'a, Vec<Option<Bytes>>> {
+        let start = move |stored: Bytes| stored.slice(..size.min(stored.len()));
+        Box::pin(async move { Ok(self.get_many(keys).await?.into_iter().map(|stored| stored.map(start)).collect()) })
     }
 
     /// Stores the bytes of an entry. Without `expire` it stays until it is deleted. Not repeated on a lost connection.
@@ -160,6 +170,14 @@ pub trait EntryStore: Send + Sync {
         })
     }
 
+    /// [`EntryStore::swap`] for several entries, independently of each other. After an error some may have been replaced.
+    ///
+    /// The default swaps each entry by itself.
+    fn swap_many<'a>(&'a self, requests: &'a [SwapRequest<'a>]) -> Reply<'a, Vec<bool>> {
+        let swaps: Vec<_> = requests.iter().map(|request| self.swap(*request)).collect();
+        Box::pin(async move { join_all(swaps).await.into_iter().collect() })
+    }
+
     /// Adds to a counter in an envelope of version 1, in one round trip, and returns the sum. `None` leaves the increment to
     /// [`EntryStore::swap`], and nothing has changed. Not repeated on a lost connection.
     ///
@@ -211,6 +229,24 @@ pub trait EntryStore: Send + Sync {
     /// are reported more than once. Foreign data under such a key is left out where details are read. Placeholders and failures are
     /// reported like values.
     fn browse<'a>(&'a self, which: Browse<'a>, report: ScanCallback<'a>) -> Reply<'a, ()>;
+
+    /// Sends the keys that [`EntryStore::browse`] finds, and waits while the channel is full. It ends early if the channel is closed.
+    ///
+    /// The default collects all keys first.
+    fn scan_keys<'a>(&'a self, prefix: &'a str, hint: &'a Glob, pages: mpsc::Sender<Vec<String>>) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let mut found = Vec::new();
+            let mut collect = |batch: Vec<ScannedEntry>| {
+                found.push(batch.into_iter().map(|entry| entry.key).collect());
+                ControlFlow::Continue(())
+            };
+            self.browse(Browse { prefix, hint, chosen: &|_| true, closely: 0 }, &mut collect).await?;
+            for page in found {
+                _ = pages.send(page).await;
+            }
+            Ok(())
+        })
+    }
 
     /// Notifies a listener of changes to the entries whose keys begin with `prefix`, by any client, until the returned value is dropped: soon
     /// after each change, and with [`InvalidationListener::doubt`] whenever some may have been missed. Has to be called inside a tokio

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
@@ -111,6 +111,9 @@ impl MeteredStore {
         fn set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
         fn replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool, entry_size(entry), nothing;
         fn swap(request: SwapRequest<'a>) -> bool, request.written_bytes(), nothing;
+        fn swap_many(requests: &'a [SwapRequest<'a>]) -> Vec<bool>, requests.iter().map(SwapRequest::written_bytes).sum(), nothing;
+        fn get_starts(keys: &'a [String], max: usize) -> Vec<Option<Bytes>>, 0, |found| size(found.iter().flatten());
+        fn scan_keys(prefix: &'a str, hint: &'a Glob, pages: mpsc::Sender<Vec<String>>) -> (), 0, nothing;
         fn touch_entry(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, 0, nothing;
         // `Cache::maybe_writing` counts the bytes of these three.
         fn invalidate(tag: &'a str) -> bool, 0, nothing;

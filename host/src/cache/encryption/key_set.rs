@@ -1,8 +1,9 @@
-//! Encryption keys, and their form as text. No error quotes that text.
+//! Encryption keys, and the roles that they have in a rotation.
 
 use std::fmt::Write as _;
 use std::str::FromStr;
 
+use super::key_text;
 use crate::envelope::{Cipher, KeyId, random_bytes};
 use crate::error::{Corrupt, Error, Invalid};
 
@@ -13,7 +14,7 @@ pub struct EncryptionKey(Cipher);
 /// The key that encrypts, further keys that only decrypt, and the ids of retired keys.
 ///
 /// As text, each key is 64 hexadecimal digits, and the first one encrypts. `retired ID` names a retired key. Line ends or commas
-/// separate them, and `#` begins a comment.
+/// separate them, and `#` begins a comment. The comment after a key ends at a comma that another key follows.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct KeySet {
@@ -67,6 +68,9 @@ impl KeySet {
 
     /// Names a key that no process has any longer. Lookups replace its entries, but leave those of unknown keys alone.
     pub fn retired(mut self, id: KeyId) -> Self {
+        if id == self.writing.id {
+            tracing::warn!("the encryption key {id} is retired, but still encrypts: begin the set with the new key");
+        }
         self.retired.push(id);
         self
     }
@@ -93,27 +97,16 @@ impl KeySet {
         std::iter::once(&self.writing).chain(&self.reading)
     }
 
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        const REMEDY: &str = "`bellwether cache new-key` creates one";
-        let (mut keys, mut retired) = (Vec::new(), Vec::new());
-        for (number, line) in (1_u64..).zip(text.lines().flat_map(|line| line.split('\r'))) {
-            let (items, comment) = line.split_once('#').unwrap_or((line, ""));
-            // That happens to a key which is appended to a file without a last line end.
-            if comment.split(|c: char| !c.is_ascii_hexdigit()).any(|digits| digits.len() > 64) {
-                return Err(format!("the comment in line {number} runs into a key: give that key a line of its own"));
-            }
-            for item in items.split(',').map(str::trim).filter(|item| !item.is_empty()) {
-                let known = match item.strip_prefix("retired") {
-                    Some(id) => hex(id.trim_start()).map(|id| retired.push(KeyId(id))),
-                    None => hex(item).map(|secret| keys.push(Cipher::new(secret))),
-                };
-                known.ok_or_else(|| {
-                    format!("line {number} is neither `retired ID` nor a key of 64 hexadecimal digits: {REMEDY}")
-                })?;
-            }
-        }
-        let mut keys = keys.into_iter();
-        Ok(Self { writing: keys.next().ok_or_else(|| format!("there is no key: {REMEDY}"))?, reading: keys.collect(), retired })
+    #[cfg(feature = "component")]
+    pub(crate) fn retired_ids(&self) -> impl Iterator<Item = KeyId> {
+        self.retired.iter().copied()
+    }
+
+    /// A key of the set that this one replaces, and that it lacks. To retire any id of that set says that the move is over.
+    #[cfg(feature = "component")]
+    pub(super) fn forgotten_of(&self, replaced: &Self) -> Option<KeyId> {
+        let has_moved = replaced.ids().chain(replaced.retired_ids()).any(|id| self.retired.contains(&id));
+        replaced.ids().find(|id| !has_moved && self.ids().all(|own| own != *id))
     }
 }
 
@@ -127,19 +120,11 @@ impl FromStr for KeySet {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        Self::parse(text).map_err(|why| Invalid::Config { what: "the encryption keys".to_owned(), why }.into())
+        let (keys, doubtful_line) =
+            key_text::parse(text).map_err(|why| Invalid::Config { what: "the encryption keys".to_owned(), why })?;
+        if let Some(line) = doubtful_line {
+            tracing::warn!(line, "{}", key_text::DOUBTFUL_COMMENT);
+        }
+        Ok(keys)
     }
-}
-
-/// Hides the keys in a message. It may repeat a setting in which a key stands in the place of a name.
-pub(crate) fn without_keys(message: &str) -> String {
-    let keys = message.split(|c: char| !c.is_ascii_hexdigit()).filter(|digits| digits.len() >= 64);
-    keys.fold(message.to_owned(), |message, key| message.replace(key, "<a key>"))
-}
-
-fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let (pairs, []) = text.as_bytes().as_chunks() else { return None };
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let bytes = pairs.iter().map(|&[high, low]| u8::try_from(digit(high)? * 16 + digit(low)?).ok());
-    bytes.collect::<Option<Vec<_>>>()?.try_into().ok()
 }

@@ -7,8 +7,8 @@ use std::{env, fmt};
 
 use tokio::time::Instant;
 
-use super::{KeySet, without_keys};
-use crate::cache::{CacheSettings, Caches, KeyId};
+use super::{KeySet, key_text, without_keys};
+use crate::cache::KeyId;
 use crate::error::{Error, Invalid};
 use crate::files::{limited_read, text};
 use crate::util::lock;
@@ -19,7 +19,7 @@ const FILE_AGE: Duration = Duration::from_secs(1);
 /// The same if they lack the key of an entry.
 const DOUBTED_FILE_AGE: Duration = Duration::from_millis(5);
 
-/// The keys of [encrypted caches](CacheSettings::encryption). Clones share them, so a rotation reaches the caches that are open.
+/// The keys of [encrypted caches](crate::cache::CacheSettings::encryption). Clones share them, so a rotation reaches the caches that are open.
 ///
 /// ```
 /// use bellwether::cache::{CacheSettings, EncryptionKey, KeySet, Keyring};
@@ -39,7 +39,7 @@ const DOUBTED_FILE_AGE: Duration = Duration::from_millis(5);
 #[must_use = "a keyring does nothing until a cache has it"]
 pub struct Keyring {
     shared: Arc<Shared>,
-    pub(in crate::cache) plain_entries: PlainEntries,
+    pub(crate) plain_entries: PlainEntries,
 }
 
 /// What a cache with keys does about entries that are not encrypted. A fleet turns encryption on in the order of these cases.
@@ -71,6 +71,8 @@ struct State {
     /// When the source is read again; `None`: never.
     due: Option<Instant>,
     has_warned: bool,
+    /// The line of whose comment the log has warned.
+    doubtful_line: Option<u64>,
 }
 
 impl Keyring {
@@ -104,7 +106,7 @@ impl Keyring {
     /// Gives all its clones these keys. It no longer follows a file then.
     pub fn replace(&self, keys: impl Into<KeySet>) {
         let keys = Ok(Arc::new(keys.into()));
-        *lock(&self.shared.state) = State { keys, due: None, has_warned: false };
+        *lock(&self.shared.state) = State { keys, due: None, has_warned: false, doubtful_line: None };
     }
 
     /// Reads its source when it is first used. A program that only takes locks can then share the configuration without the keys.
@@ -117,6 +119,15 @@ impl Keyring {
     pub(in crate::cache) fn keys_for(&self, id: KeyId) -> Result<Arc<KeySet>, Error> {
         let keys = self.keys()?;
         if keys.ids().any(|known| known == id) { Ok(keys) } else { self.keys_within(DOUBTED_FILE_AGE) }
+    }
+
+    /// `None` if its caches write plain entries.
+    pub(in crate::cache) fn writing_keys(&self) -> Result<Option<Arc<KeySet>>, Error> {
+        (self.plain_entries != PlainEntries::Write).then(|| self.keys()).transpose()
+    }
+
+    pub(in crate::cache) fn writing_id(&self) -> Result<Option<KeyId>, Error> {
+        Ok(self.writing_keys()?.map(|keys| keys.writing().id))
     }
 
     /// The present keys.
@@ -136,7 +147,8 @@ impl Keyring {
     }
 
     fn with(source: Option<KeySource>, keys: Result<Arc<KeySet>, Error>) -> Self {
-        let state = Mutex::new(State { keys, due: source.as_ref().map(|_| Instant::now()), has_warned: false });
+        let state =
+            Mutex::new(State { keys, due: source.as_ref().map(|_| Instant::now()), has_warned: false, doubtful_line: None });
         Self { shared: Arc::new(Shared { source, state }), plain_entries: PlainEntries::default() }
     }
 
@@ -147,7 +159,13 @@ impl Keyring {
 
 impl State {
     fn read(&mut self, source: &KeySource) {
-        let keys = source.text().and_then(|text| KeySet::parse(&text)).map(Arc::new).map_err(|why| source.error(why));
+        let parsed = source.text().and_then(|text| key_text::parse(&text)).map_err(|why| source.error(why));
+        let doubtful_line = parsed.as_ref().ok().and_then(|(_, line)| *line);
+        if let Some(line) = doubtful_line.filter(|line| Some(*line) != self.doubtful_line) {
+            tracing::warn!(?source, line, "{}", key_text::DOUBTFUL_COMMENT);
+        }
+        self.doubtful_line = doubtful_line;
+        let keys = parsed.map(|(keys, _)| Arc::new(keys));
         // A pipe can be read only once.
         let can_change =
             matches!(source, KeySource::File(path) if path.metadata().ok().is_none_or(|file| file.is_file() || file.is_dir()));
@@ -188,21 +206,6 @@ impl fmt::Debug for KeySource {
             Self::File(path) => format!("the key file {}", path.display()),
             Self::Variable(name) => format!("the environment variable {name}"),
         }))
-    }
-}
-
-impl Caches {
-    /// The same caches with the keys of one tenant. These take the place of the platform's keys, also of those for a single cache.
-    /// Only a cache whose own settings turn [encryption](CacheSettings::encryption) off stays plain.
-    #[cfg_attr(not(feature = "encryption"), doc(hidden))]
-    #[must_use]
-    pub fn with_keyring(&self, keyring: &Keyring) -> Self {
-        let mut caches = self.clone();
-        let named = Arc::make_mut(&mut caches.settings).values_mut().filter(|named| matches!(named.encryption, Some(Some(_))));
-        for CacheSettings { encryption, .. } in named.chain([&mut Arc::make_mut(&mut caches.defaults).settings]) {
-            *encryption = Some(Some(keyring.clone()));
-        }
-        caches
     }
 }
 

@@ -14,7 +14,7 @@ use super::foreign_layout::{ForeignLayout, unusable};
 use super::options::CacheLimits;
 use super::version::split_version;
 use crate::cbor::{self, ValueFormat};
-use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
+use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, WritingStages, digests};
 use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind, limited};
 use crate::glob::Glob;
 use crate::names::{escape, escape_char, escape_last, is_entry, unescape};
@@ -24,6 +24,7 @@ use crate::stage::{
 };
 
 mod bare;
+pub(super) mod conversion;
 pub(super) mod format;
 pub(super) mod named_keys;
 mod sealing;
@@ -93,6 +94,8 @@ struct Payload<'a> {
     /// `None` if the payload is not compressed.
     compressor: Option<&'a Registered<dyn Compressor>>,
 }
+
+type Readers<'a> = (Option<&'a Registered<dyn Serializer>>, Option<&'a Registered<dyn Compressor>>);
 
 /// How much longer than a key an identity can be: room for a tenant and a digest.
 const IDENTITY_ROOM: usize = 1024;
@@ -254,22 +257,7 @@ impl Pipeline {
     }
 
     async fn encode_by_one_build(&self, value: Bytes) -> Result<EncodedValue, Error> {
-        check_size(limited::VALUE, value.len(), self.limits.value_bytes)?;
-        let value = check_cbor(&self.stages, value).await.map_err(|why| Invalid::Cbor { what: "value", why })?;
-        let serialized = match &self.serializer {
-            None => cbor::unwrap_bytes(&value).ok_or(Invalid::NotByteString)?,
-            Some(stage) => {
-                let failed = stage_error(stage, StageKind::Serializer, "serialize a value");
-                let value_bytes = value.len();
-                let serialized = self.stages.charged(stage.stage().serialize(value)).await.map_err(failed)?;
-                check_output(serialized.len(), self.limits.value_bytes).map_err(failed)?;
-                if stage.stage().may_exceed_limits(value_bytes, serialized.len()) {
-                    let failed = stage_error(stage, StageKind::Serializer, "read back the value that is to be stored");
-                    self.stages.charged(stage.stage().deserialize(serialized.clone())).await.map_err(failed)?;
-                }
-                serialized
-            }
-        };
+        let serialized = self.serialize(value).await?;
         let format = self.serializer.as_ref().and_then(|stage| stage.stage().format());
         if self.formats.bare {
             return Ok(EncodedValue { bytes: self.compress_bare(serialized).await?, compressed: false, formats: [None; 2] });
@@ -280,6 +268,21 @@ impl Pipeline {
             return Ok(EncodedValue { bytes, compressed: true, formats: [format, stage.stage().format()] });
         }
         Ok(EncodedValue { bytes: serialized, compressed: false, formats: [format, None] })
+    }
+
+    async fn serialize(&self, value: Bytes) -> Result<Bytes, Error> {
+        check_size(limited::VALUE, value.len(), self.limits.value_bytes)?;
+        let value = check_cbor(&self.stages, value).await.map_err(|why| Invalid::Cbor { what: "value", why })?;
+        let Some(stage) = &self.serializer else { return Ok(cbor::unwrap_bytes(&value).ok_or(Invalid::NotByteString)?) };
+        let failed = stage_error(stage, StageKind::Serializer, "serialize a value");
+        let value_bytes = value.len();
+        let serialized = self.stages.charged(stage.stage().serialize(value)).await.map_err(failed)?;
+        check_output(serialized.len(), self.limits.value_bytes).map_err(failed)?;
+        if stage.stage().may_exceed_limits(value_bytes, serialized.len()) {
+            let failed = stage_error(stage, StageKind::Serializer, "read back the value that is to be stored");
+            self.stages.charged(stage.stage().deserialize(serialized.clone())).await.map_err(failed)?;
+        }
+        Ok(serialized)
     }
 
     /// `None` if the value stays as it is. A longer output is stored too, because the stage may be a cipher.
@@ -373,21 +376,31 @@ impl Pipeline {
         {
             return Err(Corrupt::OtherKey { key: key.to_owned(), identity: identity.name().to_owned() }.into());
         }
-        let serializer = self.formats.serializer(self.serializer.as_ref(), envelope.serializer);
-        let serializer = serializer.ok_or_else(|| self.unreadable_stage(key, StageKind::Serializer, envelope.serializer))?;
-        let compressor = self.formats.compressor(self.compressor.as_ref(), envelope.compressor);
-        let compressor = compressor.ok_or_else(|| self.unreadable_stage(key, StageKind::Compressor, envelope.compressor))?;
+        self.payload(key, &envelope, WritingStages::new(envelope.serializer, envelope.compressor, wrote), bytes)
+    }
+
+    fn payload(&self, key: &str, envelope: &Envelope, mut wrote: WritingStages, bytes: Bytes) -> Result<Payload<'_>, Error> {
+        wrote.compressor_format = wrote.compressor_format.filter(|_| envelope.compressed);
+        let (serializer, compressor) = self.readers(key, wrote)?;
         if envelope.compressed && compressor.is_none() {
             return Err(Corrupt::Flags { key: key.to_owned(), flags: 1 }.into());
         }
-        let compressor = compressor.filter(|_| envelope.compressed);
+        Ok(Payload { bytes, serializer, compressor: compressor.filter(|_| envelope.compressed) })
+    }
+
+    /// The stages with which this cache reads an entry.
+    fn readers(&self, key: &str, wrote: WritingStages) -> Result<Readers<'_>, Error> {
+        let serializer = self.formats.serializer(self.serializer.as_ref(), wrote.serializer);
+        let serializer = serializer.ok_or_else(|| self.unreadable_stage(key, StageKind::Serializer, wrote.serializer))?;
+        let compressor = self.formats.compressor(self.compressor.as_ref(), wrote.compressor);
+        let compressor = compressor.ok_or_else(|| self.unreadable_stage(key, StageKind::Compressor, wrote.compressor))?;
         if let Some(stage) = serializer {
-            check_format(key, (StageKind::Serializer, stage.name()), wrote.serializer, stage.stage().format())?;
+            check_format(key, (StageKind::Serializer, stage.name()), wrote.serializer_format, stage.stage().format())?;
         }
-        if let Some(stage) = compressor {
-            check_format(key, (StageKind::Compressor, stage.name()), wrote.compressor, stage.stage().format())?;
+        if let Some(stage) = compressor.filter(|_| wrote.compressor_format.is_some()) {
+            check_format(key, (StageKind::Compressor, stage.name()), wrote.compressor_format, stage.stage().format())?;
         }
-        Ok(Payload { bytes, serializer, compressor })
+        Ok((serializer, compressor))
     }
 
     /// The error for an entry that was written by a stage which this cache does not read.
@@ -488,12 +501,27 @@ fn stage_error<T: ?Sized>(stage: &Registered<T>, kind: StageKind, doing: &'stati
 impl Pipeline {
     /// The stages and envelope that decide which value the bytes of an entry stand for.
     pub(super) fn entry_format(&self) -> EntryFormat {
-        let writes = [stage_id(self.serializer.as_ref()), stage_id(self.compressor.as_ref())];
+        let writes = self.writing_stages();
         let reads = [StageKind::Serializer, StageKind::Compressor].into_iter().flat_map(|kind| self.formats.ids(kind));
         let mut all = reads.chain(writes).chain([stage_id(self.identity.as_ref())]);
         // Built-in stages are the same in every set.
         let stage_set = if all.all(|id| id == StageId::NONE || id.is_built_in()) { 0 } else { self.stage_set };
         (self.formats.bare.then(|| self.formats.ids(StageKind::Compressor)), writes, stage_set, self.keyring.clone())
+    }
+
+    fn writing_stages(&self) -> [StageId; 2] {
+        [stage_id(self.serializer.as_ref()), stage_id(self.compressor.as_ref())]
+    }
+
+    /// Whether both write with stages of the same names and formats.
+    pub(super) fn has_writing_stages_of(&self, other: &Self) -> bool {
+        let formats = |it: &Self| {
+            [
+                it.serializer.as_ref().map(|stage| stage.stage().format()),
+                it.compressor.as_ref().map(|stage| stage.stage().format()),
+            ]
+        };
+        self.writing_stages() == other.writing_stages() && formats(self) == formats(other)
     }
 
     /// Whether both give the same value or error for each entry, by the same instances of their stages.

@@ -193,3 +193,35 @@ fn encryption_key_appears_in_no_error_or_debug_text() {
     texts.extend([Keyring::from_env(&secret), Keyring::from_file(&secret)].map(|refused| refused.unwrap_err().to_string()));
     assert!(texts.iter().all(|text| !text.contains("abababab") && !text.contains("171, 171")), "{texts:#?}");
 }
+
+#[test]
+fn encryption_keys_that_are_joined_all_count_or_are_refused() {
+    let [one, two] = [1, 2].map(|byte| key(byte).expose_secret());
+    let [first, second] = [1, 2].map(|byte| format!("{} # id {}", key(byte).expose_secret(), key(byte).id()));
+    for (text, count) in [
+        (format!("{first},{second}"), Some(2)),
+        (format!("{first} {second}"), Some(2)),
+        (format!("{one} # new, since May, {two}"), Some(2)),
+        (format!("{first}\n# {second}\n#{second}\n# old: {second}\n# {one},{second}"), Some(1)),
+        (format!("{first},# {second}"), Some(1)),
+        (format!("{one} # replaces {two}"), Some(1)),
+        (format!("{one} # new {two} # old"), None),
+        (format!("{first}, since May{second}"), None),
+        (format!("{first}\n# since May{second}"), None),
+        (format!("{first}\n{second}\nretired {}", key(1).id()), None),
+        (format!("{first},retired {}", key(1).id()), None),
+        (format!("{first}\n{second}\nretired {}", key(2).id()), Some(2)),
+    ] {
+        assert_eq!(text.parse::<KeySet>().ok().map(|keys| keys.ids().count()), count, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn encrypted_entry_that_cannot_be_read_is_counted_even_if_no_call_fails() {
+    let recorder = crate::telemetry::test_recorder::TestRecorder::of("bellwether_cache_");
+    let _installed = ::metrics::set_default_local_recorder(&recorder);
+    let caches = caches();
+    open(&caches, keyring(1)).set("a", &1, None).await.unwrap();
+    assert_eq!(open(&caches, keyring(2)).get_or_insert_with("a", || async { 2 }).await, Ok(2));
+    assert_eq!(recorder.all().get("undecryptable_total reason=unknown_key"), Some(&(1, 0)));
+}

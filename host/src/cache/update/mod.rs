@@ -16,8 +16,6 @@ use crate::lock::LockHolder;
 
 mod counter;
 pub(super) mod increment;
-#[cfg(feature = "encryption")]
-mod reencrypt;
 pub(super) mod revision;
 mod touch;
 pub(super) mod turns;

@@ -293,7 +293,7 @@ impl Cache {
 }
 
 /// The times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.
-pub(super) fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Timestamps {
+fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Timestamps {
     let header = EntryHeader::read(stored);
     let expires = match (lifetime, header) {
         // The store replaces this by a time of its own clock.

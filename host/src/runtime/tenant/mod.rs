@@ -18,7 +18,7 @@ use crate::cache::encryption::Keyring;
 use crate::error::{Error, Invalid, TenantClosed};
 use crate::guest::Directory;
 use crate::lock::Locks;
-use crate::names::{COMPANION, Prefix, check_name, escape};
+use crate::names::{COMPANION, Prefix, check_name, prefix_of_tenant};
 
 pub(super) mod held;
 mod live_policy;
@@ -105,7 +105,7 @@ impl Runtime {
         policy.check_secrets()?;
         policy.keyring.as_ref().map(Keyring::keys).transpose()?;
         if policy.prefix.is_empty() && !policy.shared_prefix {
-            policy.prefix = format!("tenant:{}:", escape(id));
+            policy.prefix = prefix_of_tenant(id);
         }
         let prefix = whole_prefix(&self.inner, &policy).map_err(|why| invalid_prefix(id, format!("cannot be used: {why}")))?;
         if !policy.shared_prefix && prefix.as_str().contains(COMPANION) {
@@ -192,7 +192,8 @@ impl Tenant {
     ) -> Self {
         // Held until the registry has the tenant, so that it cannot miss a stage that is being added.
         let (caches, changes) = (runtime.caches(), Arc::default());
-        let own_caches = policy.keyring.iter().fold(caches.with_prefix(prefix.clone()), |caches, keys| caches.with_keyring(keys));
+        caches.warn_of_replaced_keys(account.id(), policy.keyring.as_ref(), |cache| policy.grant.caches.contain(cache));
+        let own_caches = policy.own_caches(&caches, prefix.clone());
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
             stages: TenantStages::new(&own_caches, name, &account, &changes),
@@ -453,7 +454,7 @@ impl Tenant {
 
 impl TenantState {
     /// The tenant's own policy.
-    fn policy(&self) -> Arc<GuestPolicy> {
+    pub(super) fn policy(&self) -> Arc<GuestPolicy> {
         self.policies.of_tenant.current()
     }
 

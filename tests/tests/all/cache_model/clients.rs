@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::cache::{
-    self, Cache, CacheSettings, Caches, Change, Content, EncryptionKey, Found, Herd, KeySet, Keyring, NearLimits, Rate, Ttl,
-    Vacancy, contract,
+    self, Cache, CacheSettings, Caches, Change, Content, EncryptionKey, Found, Herd, KeySet, Keyring, NearLimits, Rate,
+    RewriteOptions, Ttl, Vacancy, contract,
 };
 use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
@@ -58,11 +58,13 @@ impl Clients {
             // With the default age, a copy that was never invalidated would go away by itself and hide the bug.
             let near = NearLimits { age: LONG, ..NearLimits::default() };
             let caches = Caches::new(store.clone()).with_near_limits(near);
-            // The clients are in the middle of a rotation.
+            // The clients are in the middle of a rotation, and of a change of the compressor.
             let [own, other] = [who % 2 == 0, who % 2 == 1].map(|is_new| EncryptionKey::from_bytes([is_new.into(); 32]));
             let keyring = is_encrypted.then(|| Keyring::new(KeySet::new(own).reads(other)));
             let settings = CacheSettings::default().fill_in_background(true).encryption(keyring);
-            let cache = caches.cache(name).settings(settings).herd(herd).near(who == NEAR).open().unwrap();
+            let compressors = ["zlib", "lz4"];
+            let caches = caches.with_defaults(settings.compressor(compressors[who % 2]).reads_compressors(compressors)).unwrap();
+            let cache = caches.cache(name).herd(herd).near(who == NEAR).open().unwrap();
             Client { caches, cache, vacancies: HashMap::new() }
         };
         Self { clients: stores.iter().enumerate().map(client).collect(), ambiguous: false }
@@ -141,6 +143,11 @@ impl Clients {
                 Outcome::Count(self.of(*who).delete_many(&names, content.as_ref().map(Content::as_cbor)).await.unwrap())
             }
             Operation::DeletePattern(who, pattern) => Outcome::Count(self.of(*who).delete_pattern(pattern).await.unwrap()),
+            Operation::Rewrite(who) => {
+                let inventory = self.clients[*who].caches.inventory().only_cache(self.of(*who).name());
+                assert_eq!(inventory.rewrite(RewriteOptions::default()).await.unwrap().left, []);
+                Outcome::Nothing
+            }
             Operation::Clear(who) => {
                 let cleared = self.of(*who).clear().await.unwrap();
                 sleep(AMBIGUOUS).await;

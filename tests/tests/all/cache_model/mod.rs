@@ -81,6 +81,7 @@ fn model_knows_each_cache_function_of_the_contract() {
         Operation::Delete(..) | Operation::DeleteMany(..) => "delete",
         Operation::DeletePattern(..) => "delete-pattern",
         Operation::Clear(_) => "clear",
+        Operation::Rewrite(_) => "",
         Operation::Lookup(..) | Operation::GiveUp(..) => "lookup",
         Operation::Fill(..) | Operation::Compute(..) => "fill",
         Operation::Fail(..) => "fail",
@@ -91,7 +92,7 @@ fn model_knows_each_cache_function_of_the_contract() {
     };
     let mut runner = TestRunner::deterministic();
     let tried = (0..100).flat_map(|_| operations().new_tree(&mut runner).unwrap().current());
-    let known: BTreeSet<_> = tried.flat_map(|operation| functions(&operation).split(' ')).chain(EXCUSED).collect();
+    let known: BTreeSet<_> = tried.flat_map(|operation| functions(&operation).split_whitespace()).chain(EXCUSED).collect();
     let declared = include_str!("../../../../wit/cache.wit").lines().filter(|line| line.contains(" func("));
     assert_eq!(declared.map(|line| line.trim().split_once(':').unwrap().0).collect::<BTreeSet<_>>(), known);
 }

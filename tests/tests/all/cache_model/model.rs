@@ -88,6 +88,7 @@ impl Model {
                 let (_, matches) = PATTERNS.iter().find(|(known, _)| known == pattern).unwrap();
                 Outcome::Count(self.delete(|it| matches(it.name)))
             }
+            Operation::Rewrite(_) => Outcome::Nothing,
             Operation::Clear(_) => {
                 self.taken.clear();
                 self.tags.clear(self.now);

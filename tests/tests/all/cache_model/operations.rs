@@ -60,6 +60,8 @@ pub(crate) enum Operation {
     DeleteMany(ClientId, Vec<&'static str>, Option<u8>),
     DeletePattern(ClientId, &'static str),
     Clear(ClientId),
+    /// Moves all entries to this client's key and compressor, which no other operation may notice.
+    Rewrite(ClientId),
     /// Keeps the vacancy, if there is one. The tags are given before the computation.
     Lookup(ClientId, Key, Vec<Tag>),
     /// Fills the oldest vacancy of this client, with further tags that the computation found.
@@ -163,6 +165,7 @@ fn operation() -> impl Strategy<Value = Operation> {
         }),
         1 => (all.clone(), pattern).prop_map(|(who, pattern)| Operation::DeletePattern(who, pattern)),
         1 => all.clone().prop_map(Operation::Clear),
+        5 => all.clone().prop_map(Operation::Rewrite),
         3 => (all, prop::sample::select(&TAGS[..])).prop_map(|(who, tag)| Operation::Invalidate(who, tag)),
         8 => (some.clone(), key(), tags()).prop_map(|(who, key, tags)| Operation::Lookup(who, key, tags)),
         5 => (some.clone(), key(), life(), tags()).prop_map(|(who, key, life, tags)| Operation::Fill(who, key, life, tags)),
@@ -243,6 +246,7 @@ impl Operation {
             | Self::DeleteMany(who, ..)
             | Self::DeletePattern(who, ..)
             | Self::Clear(who, ..)
+            | Self::Rewrite(who)
             | Self::Lookup(who, ..)
             | Self::Fill(who, ..)
             | Self::Fail(who, ..)

@@ -6,8 +6,10 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use redis::Value;
+use tokio::sync::mpsc;
 
 use crate::envelope::has_no_value;
+use crate::glob::Glob;
 use crate::store::Ttl;
 use crate::store::browse::{Browse, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::redis::connection::request_error::{RequestError, integer, unexpected_reply};
@@ -28,7 +30,6 @@ struct Listing<'a> {
 
 /// Lists the matching entries of all servers in parallel.
 pub(crate) async fn browse(executor: &Executor, which: Browse<'_>, callback: ScanCallback<'_>) -> Result<(), RequestError> {
-    let pattern = format!("{}{}", escaped(which.prefix), which.hint.as_redis_pattern());
     let listing = Listing {
         executor,
         which,
@@ -36,7 +37,22 @@ pub(crate) async fn browse(executor: &Executor, which: Browse<'_>, callback: Sca
         over: AtomicBool::new(false),
         callback: Mutex::new(callback),
     };
-    sweep(executor, which.prefix, &pattern, &listing).await
+    scan(executor, which.prefix, which.hint, &listing).await
+}
+
+pub(super) async fn scan(executor: &Executor, prefix: &str, hint: &Glob, visitor: &impl Visitor) -> Result<(), RequestError> {
+    sweep(executor, prefix, &format!("{}{}", escaped(prefix), hint.as_redis_pattern()), visitor).await
+}
+
+impl Visitor for mpsc::Sender<Vec<String>> {
+    async fn visit(&self, keys: Vec<String>) -> Result<(), RequestError> {
+        _ = self.send(keys).await;
+        Ok(())
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_closed()
+    }
 }
 
 impl Visitor for Listing<'_> {

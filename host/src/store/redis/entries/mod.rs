@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
 use redis::Value;
+use tokio::sync::mpsc;
 
 use super::RedisStore;
 use super::connection::request_error::{RequestError, integer, unexpected_reply};
@@ -60,6 +61,19 @@ impl EntryStore for RedisStore {
                 *size = length.max(*size);
             }
             Ok(found)
+        }
+        .boxed()
+    }
+
+    fn get_starts<'a>(&'a self, keys: &'a [String], size: usize) -> Reply<'a, Vec<Option<Bytes>>> {
+        async move {
+            let replies = self.executor.call_all(keys.iter().map(|key| Request::Start(key, size))).await;
+            let starts = keys.iter().zip(replies).map(|(key, reply)| match reply.and_then(bytes) {
+                Ok(start) => Ok(start.filter(|start| !start.is_empty())),
+                Err(fault) if fault.code() == "WRONGTYPE" => Ok(None),
+                Err(fault) => Err(self.error(fault, key)),
+            });
+            starts.collect()
         }
         .boxed()
     }
@@ -213,6 +227,19 @@ impl EntryStore for RedisStore {
         .boxed()
     }
 
+    fn swap_many<'a>(&'a self, requests: &'a [SwapRequest<'a>]) -> Reply<'a, Vec<bool>> {
+        async move {
+            let publish = self.waiter().publish;
+            let scripts: Vec<_> = requests.iter().map(|swap| Request::Entry(EntryScript::Swap(swap, publish))).collect();
+            let replies = self.executor.call_all(scripts.into_iter()).await;
+            let swapped = requests.iter().zip(replies).map(|(swap, reply)| {
+                Ok(reply.and_then(|reply| integer(&reply)).map_err(|fault| self.error(fault, swap.key))? != 0)
+            });
+            swapped.collect()
+        }
+        .boxed()
+    }
+
     fn add_to_counter<'a>(&'a self, key: &'a str, request: &'a AddRequest) -> Reply<'a, Option<i64>> {
         async move {
             match self.write_once(EntryScript::Add(key, request)).await? {
@@ -269,6 +296,10 @@ impl EntryStore for RedisStore {
 
     fn browse<'a>(&'a self, which: Browse<'a>, tell: ScanCallback<'a>) -> Reply<'a, ()> {
         async move { browse::browse(&self.executor, which, tell).await.map_err(|fault| self.error(fault, which.prefix)) }.boxed()
+    }
+
+    fn scan_keys<'a>(&'a self, prefix: &'a str, hint: &'a Glob, pages: mpsc::Sender<Vec<String>>) -> Reply<'a, ()> {
+        async move { browse::scan(&self.executor, prefix, hint, &pages).await.map_err(|fault| self.error(fault, prefix)) }.boxed()
     }
 
     fn track(&self, prefix: &str, mirror: Arc<dyn InvalidationListener>) -> Option<Tracking> {
