@@ -120,7 +120,7 @@ Exit statuses:
   1    no such entry; nobody holds the lock to break; the answer was no;
        the plugin returned `err`; `set --if-absent` found an entry
   2    invalid command line, name or value
-  65   stored bytes cannot be decoded
+  65   stored bytes cannot be decoded, or a rewrite has left entries
   66   a file cannot be read
   69   the store or a registry cannot be reached, did not answer, or refused;
        for `lock` also if the command succeeded and only the release failed

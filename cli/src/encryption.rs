@@ -1,16 +1,14 @@
-//! Encryption keys on the command line: the options that name them, and the commands of a rotation.
+//! Encryption keys on the command line: the options that name them, and the command that creates one.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use bellwether::cache::{EncryptionKey, Keyring, PlainEntries};
-use bellwether::{Caches, Error, Runtime, own_files};
+use bellwether::{Error, own_files};
 use clap::Args;
 
 use crate::failure::Failure;
-use crate::settings::Settings;
-use crate::stages::Stages;
-use crate::{entry, output};
+use crate::output;
 
 /// The keys of encrypted caches.
 #[derive(Debug, Clone, Default, Args)]
@@ -34,11 +32,6 @@ impl KeyOptions {
         let open = || Ok(Keyring::from_file(file)?.plain_entries(self.plain_entries.unwrap_or_default()));
         Result::as_ref(self.opened.get_or_init(|| Box::new(open()))).map(Some).map_err(Clone::clone)
     }
-}
-
-/// The caches of a runtime, with the keys of a guest if it has any.
-pub(crate) fn caches_with(runtime: &Runtime, keyring: Option<&Keyring>) -> Caches {
-    keyring.into_iter().fold(runtime.caches(), |caches, keyring| caches.with_keyring(keyring))
 }
 
 fn plain_entries(text: &str) -> Result<PlainEntries, &'static str> {
@@ -69,24 +62,4 @@ pub(crate) fn new_key(command: &NewKey) -> Result<u8, Failure> {
     own_files::write_private(file, format!("{line}\n").as_bytes())
         .map_err(|why| Failure::of_file(&why, "to add a key to it, run `bellwether cache new-key >> FILE`"))?;
     output::line(&key.id().to_string()).map(|()| 0)
-}
-
-/// Encrypts a cache's entries with its present key.
-///
-/// It rewrites the entries that have an older key, or none, and prints their number. Values, expiries and tags stay, and the cache can be
-/// in use meanwhile.
-#[derive(Debug, Args)]
-#[command(after_help = "Example:\n  bellwether cache reencrypt sessions --key-file cache.keys --plain-entries read")]
-pub(crate) struct Reencrypt {
-    /// The cache's name.
-    cache: String,
-
-    #[command(flatten)]
-    stages: Stages,
-}
-
-/// Performs [`Reencrypt`].
-pub(crate) async fn reencrypt(settings: &Settings, command: &Reencrypt) -> Result<u8, Failure> {
-    let count = entry::open(settings, &command.cache, &command.stages).await?.reencrypt().await?;
-    output::line(&count.to_string()).map(|()| 0)
 }

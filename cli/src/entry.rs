@@ -5,8 +5,7 @@ mod input;
 use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 
-use bellwether::Caches;
-use bellwether::cache::{Cache, Key, Lifetime, Peeked};
+use bellwether::cache::{Key, Lifetime, Peeked};
 use bellwether::clock::millis;
 use clap::Args;
 use serde_json::json;
@@ -14,6 +13,7 @@ use serde_json::json;
 pub(crate) use self::input::read_stdin;
 use self::input::{Form, Input};
 use crate::failure::{Failure, status};
+use crate::owner::{OwnedCache, Owner};
 use crate::settings::Settings;
 use crate::stages::Stages;
 use crate::value::Json;
@@ -33,7 +33,16 @@ struct Entry {
     content: Option<String>,
 
     #[command(flatten)]
+    owner: Owner,
+
+    #[command(flatten)]
     stages: Stages,
+}
+
+impl Entry {
+    async fn cache(&self, settings: &Settings) -> Result<OwnedCache<'_>, Failure> {
+        self.owner.cache(settings, &self.cache, &self.stages).await
+    }
 }
 
 /// Prints the value of an entry.
@@ -173,6 +182,9 @@ pub(crate) struct Delete {
     json: bool,
 
     #[command(flatten)]
+    owner: Owner,
+
+    #[command(flatten)]
     stages: Stages,
 }
 
@@ -195,7 +207,7 @@ pub(crate) struct Ttl {
 /// Performs [`Get`].
 pub(crate) async fn get(settings: &Settings, command: &Get) -> Result<u8, Failure> {
     let content = content(command.entry.content.as_deref())?;
-    let cache = open(settings, &command.entry.cache, &command.entry.stages).await?;
+    let cache = command.entry.cache(settings).await?.open()?;
     let Some(Peeked { value: bytes, due }) = cache.peek_cbor(&command.entry.key, content.as_deref()).await? else {
         if command.json {
             output::json(&json!({ "found": false }))?;
@@ -234,7 +246,7 @@ fn print(value: &Json) -> Result<(), Failure> {
 pub(crate) async fn set(settings: &Settings, command: &Set) -> Result<u8, Failure> {
     let content = content(command.entry.content.as_deref())?;
     let input = Input::begin(command.form, command.value.as_deref()).await?;
-    let cache = open(settings, &command.entry.cache, &command.entry.stages).await?;
+    let cache = command.entry.cache(settings).await?.open_to_write()?;
     let cache = cache.with_tags(&command.tags)?;
     let value = input.finish(cache.limits().value_bytes).await?;
     let stored = if command.if_absent {
@@ -251,7 +263,7 @@ pub(crate) async fn set(settings: &Settings, command: &Set) -> Result<u8, Failur
 /// Performs [`Increment`].
 pub(crate) async fn increment(settings: &Settings, command: &Increment) -> Result<u8, Failure> {
     let key = named(&command.entry.key, content(command.entry.content.as_deref())?.as_deref())?;
-    let cache = open(settings, &command.entry.cache, &command.entry.stages).await?.with_tags(&command.tags)?;
+    let cache = command.entry.cache(settings).await?.open_to_write()?.with_tags(&command.tags)?;
     let sum = cache.increment(key, command.by, command.expire).await?;
     output::json(&if command.json { json!({ "sum": sum }) } else { sum.into() }).map(|()| 0)
 }
@@ -259,7 +271,7 @@ pub(crate) async fn increment(settings: &Settings, command: &Increment) -> Resul
 /// Performs [`Touch`].
 pub(crate) async fn touch(settings: &Settings, command: &Touch) -> Result<u8, Failure> {
     let key = named(&command.entry.key, content(command.entry.content.as_deref())?.as_deref())?;
-    let cache = open(settings, &command.entry.cache, &command.entry.stages).await?;
+    let cache = command.entry.cache(settings).await?.open_to_write()?;
     // A shell seldom has the settings of the service that wrote the entry.
     if command.expire.or(cache.expire()).is_none() {
         return Err(Failure::usage("the cache has no expiry, so the entry would stay for ever: give --expire"));
@@ -277,10 +289,12 @@ pub(crate) async fn delete(settings: &Settings, command: &Delete) -> Result<u8, 
     if command.pattern.is_none() && command.key.is_none() {
         return Err(Failure::usage("there is nothing to delete: give KEY or --pattern"));
     }
-    let cache = open(settings, &command.cache, &command.stages).await?;
+    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
+    let cache = owned.open()?;
     let mut deleted = 0;
     if let Some(pattern) = &command.pattern {
         deleted += cache.delete_pattern(pattern).await?;
+        owned.note_other_tenants().await;
     }
     if let Some(key) = &command.key {
         deleted += u64::from(cache.delete(named(key, content.as_deref())?).await?);
@@ -296,7 +310,7 @@ pub(crate) async fn delete(settings: &Settings, command: &Delete) -> Result<u8, 
 /// Performs [`Ttl`].
 pub(crate) async fn ttl(settings: &Settings, command: &Ttl) -> Result<u8, Failure> {
     let content = content(command.entry.content.as_deref())?;
-    let cache = open(settings, &command.entry.cache, &command.entry.stages).await?;
+    let cache = command.entry.cache(settings).await?.open()?;
     let Some(lifetime) = cache.lifetime(named(&command.entry.key, content.as_deref())?).await? else {
         if command.json {
             output::json(&json!({ "found": false }))?;
@@ -324,20 +338,6 @@ fn describe(lifetime: &Lifetime) -> String {
         Some(fresh) if lifetime.kept == Some(fresh) => time::show(fresh),
         Some(fresh) => format!("{} until stale, {gone}", time::show(fresh)),
     }
-}
-
-pub(crate) async fn open(settings: &Settings, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    open_in(&settings.shared_caches(name, stages).await?.1, name, stages)
-}
-
-/// The same among caches that have these stages.
-pub(crate) fn open_in(caches: &Caches, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    let mut cache = caches.cache(name);
-    // The option also takes the place of a version that the configuration gives to this cache.
-    if let Some(version) = &stages.cache_version {
-        cache = cache.version(version);
-    }
-    Ok(cache.open()?)
 }
 
 fn content(json: Option<&str>) -> Result<Option<Vec<u8>>, Failure> {

@@ -8,6 +8,7 @@ use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
 use clap::Args;
 
 use crate::failure::Failure;
+use crate::owner::Owner;
 use crate::settings::Settings;
 use crate::stages::Stages;
 use crate::time;
@@ -84,14 +85,17 @@ pub(crate) struct Purge {
     ignored: Ignored,
 
     #[command(flatten)]
+    owner: Owner,
+
+    #[command(flatten)]
     stages: Stages,
 }
 
 /// Performs [`Purge`].
 pub(crate) async fn purge(settings: &Settings, command: &Purge) -> Result<u8, Failure> {
     let options = CacheOptions { ignored: command.ignored.clone(), ..CacheOptions::default() };
-    let cache =
-        options.open(&settings.shared_caches(&command.cache, &command.stages).await?.1, &settings.http()?, &command.cache)?;
+    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
+    let cache = options.open(&owned.caches, &settings.http()?, &command.cache)?;
     for url in &command.urls {
         cache.purge(url).await?;
     }

@@ -30,6 +30,7 @@ mod lock;
 mod metrics;
 mod new;
 mod output;
+mod owner;
 mod prompt;
 mod push;
 mod registries;

@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 
 use clap::ValueEnum;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use tracing::Level;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::fmt::format::JsonFields;
@@ -93,6 +94,14 @@ pub(crate) fn ask(question: &str) {
     print(&printable(question));
 }
 
+/// A bar on stderr, if that is a terminal. It disappears when it is dropped.
+pub(crate) fn progress_bar(doing: &'static str, steps: usize) -> ProgressBar {
+    let style = ProgressStyle::with_template("{msg:20} {bar:40} {pos}/{len}").unwrap_or_else(|_| ProgressStyle::default_bar());
+    let bar = ProgressBar::new(steps as u64).with_style(style).with_message(doing).with_finish(ProgressFinish::AndClear);
+    bar.tick();
+    bar
+}
+
 /// Whether stderr is a terminal.
 pub(crate) fn is_terminal() -> bool {
     io::stderr().is_terminal()
@@ -133,6 +142,7 @@ pub(crate) fn init_logging(settings: &Settings, command: &Command) -> Logging {
     let default = match verbose {
         0 if matches!(command, Command::Lock(_) | Command::Acquire(_) | Command::Extend(_) | Command::Release(_)) => ONE_LOCK,
         0 if matches!(command, Command::Locks(_)) => "warn,bellwether::lock::inspect=off",
+        0 if matches!(command, Command::Serve(_)) => "warn,bellwether::runtime::key_report=info",
         0 => "warn",
         1 => "warn,bellwether=info",
         2 => "info,bellwether=debug",

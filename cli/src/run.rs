@@ -91,6 +91,9 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
     let env = options.rights.env()?;
     let prepare = async {
         let runtime = settings.runtime(&options.stages).await?;
+        if options.metrics.is_served() {
+            tokio::spawn(runtime.report_keys());
+        }
         let wanted = debugging::Options::for_guest(settings, &options.component, options.explain, options.profile.as_deref())?;
         let debugger = Debugger::start(&runtime, wanted)?;
         let guest = load(settings, &runtime, options).await?;

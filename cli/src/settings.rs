@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use bellwether::cache::Inventory;
 use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
@@ -11,10 +12,9 @@ use bellwether::runtime::{
 };
 use bellwether::store::StoreBuilder;
 use bellwether::store::address::{Credentials, CredentialsProvider, password_of};
-use bellwether::{Caches, Runtime, RuntimeBuilder, Tenant};
+use bellwether::{Runtime, RuntimeBuilder, Tenant};
 use clap::{ArgAction, Args};
 
-use crate::encryption::caches_with;
 use crate::failure::{Failure, status};
 use crate::output::LogFormat;
 use crate::stages::{self, Stages};
@@ -32,10 +32,12 @@ pub(crate) const VARIABLES: [(&str, &str); 7] = [
     ("lock_password_file", "BELLWETHER_LOCK_PASSWORD_FILE"),
     ("store", "BELLWETHER_STORE"),
     ("password_file", "BELLWETHER_PASSWORD_FILE"),
-    ("prefix", "BELLWETHER_PREFIX"),
+    ("prefix", PREFIX),
     ("config", "BELLWETHER_CONFIG"),
     ("log_format", "BELLWETHER_LOG_FORMAT"),
 ];
+
+const PREFIX: &str = "BELLWETHER_PREFIX";
 
 /// The variable with the store's password. There is no option for it, as all users of a machine can read the arguments of its programs.
 const PASSWORD: &str = "BELLWETHER_PASSWORD";
@@ -63,7 +65,7 @@ pub(crate) struct Settings {
     lock_password_file: Option<PathBuf>,
 
     /// The prefix of all names in the store. Overrides the configuration.
-    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "TEXT", env = "BELLWETHER_PREFIX")]
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "TEXT", env = PREFIX)]
     prefix: Option<String>,
 
     /// The configuration: store, stages, limits, and what guests may use.
@@ -113,20 +115,28 @@ impl Settings {
         self.build(self.builder(config, stages)?.pooled_instances(0), stages).await
     }
 
-    /// The runtime for a command that works only on caches.
+    /// The runtime for a command that works only on caches, and the caches that its prefix and its `guest` mean.
     ///
     /// # Errors
     /// As [`Settings::runtime`], and for a store in memory, as that begins empty and ends with the command.
-    ///
-    /// The caches have the keys of the guest to which the cache with this name belongs.
-    pub(crate) async fn shared_caches(&self, name: &str, stages: &Stages) -> Result<(Runtime, Caches), Failure> {
+    pub(crate) async fn shared_caches(&self, guest: Option<&str>, stages: &Stages) -> Result<(Runtime, Inventory), Failure> {
         let config = self.read_config()?.map(|config| self.with_addresses(config));
-        let keyring = config.as_ref().and_then(|config| config.guest_keyring(self.prefix.as_deref(), name)).cloned();
+        let owners = config.as_ref().map(Config::owners);
+        if let Some(guest) = guest.filter(|guest| !owners.as_ref().is_some_and(|owners| owners.has(guest))) {
+            let similar = config.as_ref().and_then(|config| config.similar_guest(guest));
+            let remedy =
+                similar.map_or_else(|| "give --config a file that has it".to_owned(), |it| format!("did you mean {it:?}?"));
+            return Err(Failure::usage(format!("there is no guest {guest:?}: {remedy}")));
+        }
         let store = self.store(config.as_ref())?;
         let runtime =
             self.build(self.builder(config, stages)?.store(shared(store, GIVE_STORE)?).pooled_instances(0), stages).await?;
-        let caches = caches_with(&runtime, keyring.as_ref());
-        Ok((runtime, caches))
+        let inherited = std::env::var(PREFIX).ok().filter(|prefix| !prefix.is_empty());
+        let inventory = match owners {
+            Some(owners) => owners.inventory(&runtime.caches(), inherited.as_deref(), guest)?,
+            None => runtime.inventory(),
+        };
+        Ok((runtime, inventory))
     }
 
     /// The runtime for a command that works only on locks.

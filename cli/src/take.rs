@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::failure::{Failure, status};
+use crate::owner::Owner;
 use crate::settings::Settings;
 use crate::stages::Stages;
 use crate::{output, time};
@@ -50,12 +51,15 @@ pub(crate) struct Options {
     /// Prints an object with `allowed`, `remaining`, `retry_after_ms` and `full_after_ms`.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    owner: Owner,
 }
 
 /// Performs [`Options`].
 pub(crate) async fn take(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let rate = options.rate.map(|rate| options.capacity.map_or(rate, |capacity| rate.capacity(capacity)));
-    let (_, caches) = settings.shared_caches(&options.cache, &Stages::default()).await?;
+    let caches = options.owner.cache(settings, &options.cache, &Stages::default()).await?.caches;
     let action = match options {
         Options { reset: true, .. } => LimitAction::Reset,
         Options { peek: true, cost, .. } => LimitAction::Peek(*cost),

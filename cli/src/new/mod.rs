@@ -140,7 +140,7 @@ fn name_of(value: impl ValueEnum + Copy) -> String {
 }
 
 /// The values of the placeholders in a component's files.
-struct Template([(&'static str, String); 13]);
+struct Template([(&'static str, String); 14]);
 
 impl Template {
     fn new(kind: Kind, language: Language, name: &str, sdk: String, layout: &Layout, own: Option<&OwnWorld>) -> Self {
@@ -150,8 +150,8 @@ impl Template {
         };
         let call = own.map_or("'greet(\"Ann\")'", |own| &own.example);
         let dev = if kind == Kind::Plugin { format!("bellwether dev {call}") } else { "bellwether dev".to_owned() };
-        let notes =
-            [own.map_or("", |_| templates::text("notes/world.md")), templates::text(&format!("notes/{}.md", name_of(kind)))];
+        let of_kind = if matches!(kind, Kind::Serializer | Kind::Compressor) { "stage".to_owned() } else { name_of(kind) };
+        let notes = [own.map_or("", |_| templates::text("notes/world.md")), templates::text(&format!("notes/{of_kind}.md"))];
         let usage = match kind {
             Kind::Guest => format!("bellwether run {component} --store redis://localhost"),
             Kind::Http => format!("bellwether serve {component} --store redis://localhost --reuse 1000"),
@@ -161,12 +161,14 @@ impl Template {
             Kind::Identity => format!("bellwether run app.wasm --identity {component}"),
         };
         Self([
+            // First, because the notes have placeholders too.
+            ("{{notes}}\n", notes.concat()),
+            ("{{kind}}", name_of(kind)),
             ("{{name}}", name.to_owned()),
             ("{{component}}", component),
             ("{{use}}", usage),
             ("{{dev}}", format!("{dev}      # builds and tries it, again after each edit")),
             // With their lines, so that none is left empty.
-            ("{{notes}}\n", notes.concat()),
             ("{{crates}}\n", templates::text(&format!("crates/{}.toml", name_of(kind))).to_owned()),
             ("{{workspace}}\n", (if layout.is_member() { "" } else { templates::text("crates/own-workspace.toml") }).to_owned()),
             ("{{logic}}", kind.logic().to_owned()),

@@ -17,6 +17,7 @@ use bellwether::{Runtime, Tenant};
 use futures_util::future::{join_all, select_all};
 
 use super::guest::{self, Guest};
+use super::pending_encryption::{self, Served};
 use super::plan::Plan;
 use super::routes::Routes;
 use super::server::Server;
@@ -150,7 +151,11 @@ impl<'a> Apps<'a> {
         let (guests, routes) = self.prepare_guests(&plan, new_tenants).await.map_err(explain)?;
         // The running process says nothing about these settings, and the next start must not be the first to refuse them.
         if !unapplied.is_empty() {
-            Box::pin(Self::try_start(settings, settings.read_config()?, options)).await?.shutdown_within(Duration::ZERO).await;
+            let restarted = Box::pin(Self::try_start(settings, settings.read_config()?, options)).await?;
+            restarted.shutdown_within(Duration::ZERO).await;
+            let running = Served { caches: &runtime.caches(), guests: &self.guests, http: &self.http };
+            let edited = Served { caches: &restarted.caches(), guests: &guests, http: &plan.http };
+            pending_encryption::check(&self.unapplied(&plan), running, edited)?;
         }
         Ok(Prepared { plan, stages, guests, routes })
     }

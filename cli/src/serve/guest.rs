@@ -92,6 +92,10 @@ impl Guest {
         is_new
     }
 
+    pub(super) fn planned_policy(&self) -> &GuestPolicy {
+        &self.plan.policy
+    }
+
     pub(super) fn tenant(&self) -> &Arc<Tenant> {
         &self.tenant
     }

@@ -30,6 +30,7 @@ mod capacity;
 mod check;
 mod forwarded;
 mod guest;
+mod pending_encryption;
 mod plan;
 mod reload_metrics;
 mod request_metrics;
@@ -161,6 +162,7 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     let server = Server::start(listener, connections, routes, readiness, options);
     let status = format!("listening on http://{address}");
     output::note(&status);
+    tokio::spawn(apps.runtime.report_keys());
     systemd::ready(&status);
     // The other signals come from a terminal, so there is no load balancer to wait for.
     let is_rollout = tokio::select! {

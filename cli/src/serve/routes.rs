@@ -13,7 +13,6 @@ use tower_layer::Layer as _;
 
 use super::Options;
 use super::guest::Guest;
-use crate::encryption::caches_with;
 use crate::failure::Failure;
 use crate::metrics::Digests;
 
@@ -50,7 +49,7 @@ impl Routes {
         let mut apps = Vec::new();
         for route in &config.routes {
             let Some(guest) = guests.get(route.guest()).map(Guest::handler) else { continue };
-            let open = |name| options.cache.open(&caches_with(runtime, guest.policy().get_encryption()), config, name);
+            let open = |name| options.cache.open(&guest.policy().route_caches(&runtime.caches()), config, name);
             let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(HttpGuest::clone(guest)));
             let (name, guest) = (route.guest().into(), Arc::clone(guest));
             apps.push(Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached }));

@@ -11,9 +11,9 @@ use bellwether::stage::component::{StageEngine, StageEngineOptions, StageLimits,
 use bellwether::stage::{Compressor, MaybeReady, Stages};
 use bytes::Bytes;
 
-use super::progress;
 use super::sample::Entry;
 use crate::failure::{Failure, status};
+use crate::output::progress_bar;
 
 /// A larger dictionary gains little, and each instance of the stage has a copy.
 const MAX_BYTES: usize = 64 << 10;
@@ -35,7 +35,7 @@ pub(super) struct Dictionary {
 impl Dictionary {
     /// Trains on the values as the cache's serializer writes them. The inner error says why there is nothing to learn from them.
     pub(super) async fn train(stages: &Stages, cache: &Cache, entries: &[Entry]) -> Result<Result<Self, String>, Failure> {
-        let _bar = progress("training", 1);
+        let _bar = progress_bar("training", 1);
         let serializer = stages.serializer(&cache.stage(StageKind::Serializer).into())?;
         let mut samples = Vec::new();
         for Entry { value, .. } in entries {

@@ -9,16 +9,16 @@ use bellwether::error::StageKind;
 use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
 use bellwether::stage::Stages as Registry;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use self::dictionary::Dictionary;
 use self::report::Report;
 use self::sample::Sample;
 use self::trial::{Candidate, Trial};
 use crate::failure::{Failure, status};
+use crate::output;
+use crate::owner::Owner;
 use crate::settings::Settings;
 use crate::stages::Stages;
-use crate::{entry, output};
 
 mod dictionary;
 mod report;
@@ -68,6 +68,9 @@ pub(crate) struct Options {
     json: bool,
 
     #[command(flatten)]
+    owner: Owner,
+
+    #[command(flatten)]
     stages: Stages,
 }
 
@@ -84,14 +87,14 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
         return Err(Failure::usage(format!("{} is not a folder: create it, or give another --output", options.output.display())));
     }
     let given = options.stages.with_components(options.tried.iter().cloned());
-    let (runtime, caches) = settings.shared_caches(&options.cache, &given).await?;
-    let http = http_cache(settings, &caches, &options.cache).await?;
+    let owned = options.owner.cache(settings, &options.cache, &given).await?;
+    let http = http_cache(settings, &owned.caches, &options.cache).await?;
     let is_http = http.is_some();
-    let cache = http.map_or_else(|| entry::open_in(&caches, &options.cache, &given), Ok)?;
-    let sample = Sample::take(&cache, &*runtime.store(), options.sample as usize).await?;
+    let cache = http.map_or_else(|| owned.open(), Ok)?;
+    let sample = Sample::take(&cache, &*owned.runtime.store(), options.sample as usize).await?;
     check_size(&cache, &sample)?;
 
-    let mut registry = runtime.caches().stages().clone();
+    let mut registry = owned.runtime.caches().stages().clone();
     let dictionary = match Dictionary::train(&registry, &cache, &sample.training).await? {
         Ok(dictionary) => {
             registry = dictionary.register(registry, &cache, zstd).await?;
@@ -103,7 +106,7 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
         }
     };
     let (candidates, thresholds) = (candidates(&cache, &registry, is_http), thresholds(&cache));
-    let (bar, of_stages) = (progress("trying stages", candidates.len() + thresholds.len()), candidates.len());
+    let (bar, of_stages) = (output::progress_bar("trying stages", candidates.len() + thresholds.len()), candidates.len());
     let mut trials = Vec::new();
     for candidate in candidates.into_iter().chain(thresholds) {
         trials.push(Trial::run(candidate, &registry, &cache, &sample).await);
@@ -192,12 +195,4 @@ fn thresholds(cache: &Cache) -> Vec<Candidate> {
     }
     let sizes = BTreeSet::from([0, 1 << 10, 4 << 10, 16 << 10, present.compress_from]);
     sizes.into_iter().map(|compress_from| Candidate { compress_from, ..present.clone() }).collect()
-}
-
-/// A bar on stderr, if that is a terminal. It disappears when it is dropped.
-fn progress(doing: &'static str, steps: usize) -> ProgressBar {
-    let style = ProgressStyle::with_template("{msg:20} {bar:40} {pos}/{len}").unwrap_or_else(|_| ProgressStyle::default_bar());
-    let bar = ProgressBar::new(steps as u64).with_style(style).with_message(doing).with_finish(ProgressFinish::AndClear);
-    bar.tick();
-    bar
 }

@@ -9,8 +9,8 @@ use bellwether::store::Store;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 
-use super::progress;
 use crate::failure::Failure;
+use crate::output::progress_bar;
 
 /// The most bytes of values that are kept.
 const MAX_BYTES: usize = 128 << 20;
@@ -50,7 +50,7 @@ struct Wrapping {
 
 impl Sample {
     pub(super) async fn take(cache: &Cache, store: &dyn Store, size: usize) -> Result<Self, Failure> {
-        let bar = progress("counting entries", size);
+        let bar = progress_bar("counting entries", size);
         let entries = cache.stats(0).await?.entries;
         let mut listed = cache.list("*", size).await?.entries;
         listed.retain(FoundEntry::has_value);

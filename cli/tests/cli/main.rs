@@ -26,6 +26,7 @@ mod lock_waits;
 mod long_waits;
 mod metrics;
 mod new;
+mod owners;
 mod portable;
 mod protobuf;
 mod registries;

@@ -19,6 +19,7 @@ mod clients;
 mod encryption;
 mod handlers;
 mod http_cache;
+mod migrations;
 mod outgoing;
 mod reloads;
 mod rollouts;

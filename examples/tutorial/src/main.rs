@@ -28,7 +28,7 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
     let policy = GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas);
     let bakery = runtime.tenant("bakery", policy.clone())?;
     let pharmacy = runtime.tenant("pharmacy", policy)?;
-    pharmacy.add_stage("readable", "readable.wasm", StageOptions::default().by_default(true)).await?;
+    pharmacy.add_stage("readable", "readable.wasm", StageOptions::default().by_default(true).format("1")).await?;
 
     let routes = Router::new().route("/hours", get(hours)).route("/take/{queue}", post(take));
     let app = Router::new()

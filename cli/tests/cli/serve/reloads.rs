@@ -407,3 +407,28 @@ mod floods {
         assert_eq!(server.get("a", "/hello"), "howdy from a", "`--watch` follows the guests of the last reload");
     }
 }
+
+#[test]
+fn reload_gives_no_cache_a_new_writer_before_its_encryption_applies() {
+    let granted = |name: &str, cache: &str| {
+        guest(name, &format!("prefix = '{name}:'")).replace("caches = [\"*\"]", &format!("caches = ['{cache}']"))
+    };
+    let (shop, lab) = (granted("shop", "visits"), granted("lab", "other"));
+    let server = Reloading::start(&(shop.clone() + &lab), &[]);
+    server.write("keys", "ab".repeat(32));
+    server.write("next.wasm", build(b"howdy"));
+    let [of_one, of_all] = ["caches.visits", "cache"].map(|table| format!("[{table}]\nencryption.key_file = 'keys'\n"));
+    let edits = [
+        shop.clone() + &granted("new", "visits"),
+        shop.replace("app.wasm", "next.wasm"),
+        granted("lab", "visits"),
+        shop.clone() + "[[http.route]]\nguest = 'shop'",
+        lab.replace("guest = ", "cache = 'visits'\nguest = "),
+    ];
+    for (keys, edit) in edits.iter().flat_map(|edit| [(&of_one, edit), (&of_all, edit)]) {
+        let notes = server.try_reload(&format!("{keys}{edit}"));
+        assert!(notes.contains("not reloaded") && notes.contains("encryption.key_file` needs a restart"), "{edit}: {notes}");
+    }
+    server.reload(&format!("{of_all}{shop}{}encryption.key_file = 'keys'", granted("own", "visits")));
+    server.reload(&format!("{of_one}{shop}{}", granted("new", "other")));
+}

@@ -35,6 +35,9 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 lock.release().await.unwrap();
                 Ok(respond(200, count.to_string().into()))
             }
+            ["increment", key] => {
+                Ok(respond(200, Cache::open("visits").unwrap().increment(key, 1).await.unwrap().to_string().into()))
+            }
             ["read", key] => Ok(respond(200, Cache::open("pages").unwrap().get::<String>(key).await.unwrap().unwrap().into())),
             ["cacheable"] => {
                 let visits = Cache::open("visits").unwrap();
