@@ -109,7 +109,7 @@ tests:
           - exp_labels: { instance: bad, cache: pages, stage: corrupt, severity: warning }
             exp_annotations:
               summary: "bad cannot read an entry of the cache pages."
-              description: "Another program, or one with other stages, writes to its keys. See `bellwether cache stats`."
+              description: "Another program, or one with other stages, writes to its keys. See `bellwether cache list`."
       - { alertname: BellwetherCacheEntryCorrupt, eval_time: 17m }
       - { alertname: BellwetherCacheEntryCorrupt, eval_time: 21m, exp_alerts: *CacheEntryCorrupt }
 
@@ -329,3 +329,21 @@ tests:
       - { alertname: BellwetherLockLost, eval_time: 37m }
       - { alertname: BellwetherCacheEntryCorrupt, eval_time: 31m, exp_alerts: *CacheEntryCorrupt }
       - { alertname: BellwetherCacheEntryCorrupt, eval_time: 37m }
+
+  - name: each entry counts that cannot be decrypted, also before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_cache_undecryptable_total{instance="bad",reason="unknown_key"}', values: 1x10 2x10 }
+      - { series: 'process_start_time_seconds{instance="bad"}', values: 0x21 }
+      - { series: 'bellwether_cache_undecryptable_total{instance="good",reason="unknown_key"}', values: 0x21 }
+    alert_rule_test:
+      - alertname: BellwetherCacheEntryUndecryptable
+        eval_time: 1m
+        exp_alerts: &Undecryptable
+          - exp_labels: { instance: bad, reason: unknown_key, severity: warning }
+            exp_annotations:
+              summary: "bad cannot decrypt entries: unknown_key."
+              description: "Compare `bellwether cache list` with the key ids of the process, and give it back a key that is missing."
+      - { alertname: BellwetherCacheEntryUndecryptable, eval_time: 9m }
+      - { alertname: BellwetherCacheEntryUndecryptable, eval_time: 12m, exp_alerts: *Undecryptable }
+      - { alertname: BellwetherCacheEntryUndecryptable, eval_time: 20m }

@@ -92,7 +92,17 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot read an entry of the cache {{ $labels.cache }}."
-          description: "Another program, or one with other stages, writes to its keys. See `bellwether cache stats`."
+          description: "Another program, or one with other stages, writes to its keys. See `bellwether cache list`."
+
+      - alert: BellwetherCacheEntryUndecryptable
+        expr: |
+          increase(bellwether_cache_undecryptable_total[5m]) > 0
+          or (bellwether_cache_undecryptable_total > 0 and ignoring (reason) time() - process_start_time_seconds < 300)
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot decrypt entries: {{ $labels.reason }}."
+          description: "Compare `bellwether cache list` with the key ids of the process, and give it back a key that is missing."
 
       - alert: BellwetherCacheFillsVoid
         expr: |
