@@ -101,6 +101,9 @@ enum Part {
     /// Delays the traffic to a server.
     #[command(hide = true)]
     Relay { url: String },
+    /// Lists or rewrites all entries.
+    #[command(hide = true)]
+    Inventory(cache::inventory::Options),
     /// Increments a counter.
     #[command(hide = true)]
     Incrementer { url: String },
@@ -167,6 +170,7 @@ fn run(args: Args) -> anyhow::Result<()> {
         Some(Part::Relay { url }) => route::relay(&url),
         Some(Part::Incrementer { url }) => runtime::Runtime::new()?.block_on(cache::update::increment_on_command(&url)),
         Some(Part::DistantCounter { url }) => runtime::Runtime::new()?.block_on(cache::distant::count_on_command(&url)),
+        Some(Part::Inventory(options)) => runtime::Runtime::new()?.block_on(cache::inventory::run_part(options)),
         Some(Part::Reader(options)) => single_threaded()?.block_on(herd::reader::run(options)),
         #[cfg(feature = "components")]
         Some(Part::NativeHttp(options)) => {

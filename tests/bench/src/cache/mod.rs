@@ -25,6 +25,7 @@ mod compute_many;
 pub(crate) mod distant;
 mod encrypted;
 mod entry;
+pub(crate) mod inventory;
 mod many;
 mod near;
 mod outage;
@@ -53,6 +54,7 @@ pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow
     entry::claims(url, rounds, report).await?;
     soft::run(url, rounds, report).await?;
     outage::run(rounds, report).await?;
+    inventory::run(rounds, report).await?;
     sweep::run(url, report).await
 }
 

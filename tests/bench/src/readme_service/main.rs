@@ -98,7 +98,7 @@ async fn main() -> Result<()> {
     let policy = GuestPolicy::default().grant(Grant::all()).reuse(args.reuse);
     let tenant = if let Some(serializer) = &args.serializer {
         let tenant = runtime.tenant("theatre", policy.call_limits(CallLimits::default().deadline(Duration::from_secs(5))))?;
-        tenant.add_stage("msgpack", serializer, StageOptions::default().by_default(true)).await?;
+        tenant.add_stage("msgpack", serializer, StageOptions::default().by_default(true).format("1")).await?;
         tenant
     } else {
         // The quotas are counted, but not reached. The tenant is another one, because its entries have another format.
