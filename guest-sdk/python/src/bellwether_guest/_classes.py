@@ -25,6 +25,9 @@ PLAIN = SCALARS | {list, dict}
 # A value that contains itself must end in an error before the stack of a component does in a trap.
 MAX_DEPTH = 100
 
+# The size of the caches of what is known about types. It has a bound, because a function can define new classes in each call.
+CACHED_TYPES = 1024
+
 
 class UnnamedClass(LookupError):
     """An object's class is not among those that the requested type names."""
@@ -120,7 +123,7 @@ def name_of(kind: Any) -> str:
 
 def split(value: Any) -> list[Any] | None:
     """All data of an object besides its class, or `None` if the SDK does not know where that is."""
-    kind = type(value)
+    kind: Any = type(value)
     if recipe := _RECIPES.get(name_of(kind)):
         return list(recipe.split(value))
     if issubclass(kind, enum.Enum):
@@ -137,23 +140,27 @@ def has_own_factory(value: Any) -> bool:
 
 def attributes(value: Any) -> dict[str, Any]:
     """What an object has in its dictionary and its slots, without what its class can compute again."""
-    kind = type(value)
+    kind: type = type(value)
+    layout = _layout(kind)
     found = dict(getattr(value, "__dict__", ()))
-    inherited = (_known_base(kind) or object).__mro__
-    for owner in kind.__mro__:
-        if owner not in inherited and "__slots__" in vars(owner):
-            slots = [name for name, slot in vars(owner).items() if isinstance(slot, types.MemberDescriptorType)]
-            found.update((name, getattr(value, name)) for name in slots if hasattr(value, name))
-    if dataclasses.is_dataclass(kind):
-        # A field that has its default can be missing from the object.
-        found.update((field.name, getattr(value, field.name)) for field in dataclasses.fields(kind))
-    derived = {name for name in found if name == "__orig_class__" or isinstance(getattr(kind, name, None), functools.cached_property)}
-    return {name: found[name] for name in sorted(found.keys() - derived)}
+    for name in layout.other_slots:
+        if hasattr(value, name):
+            found[name] = getattr(value, name)
+    # A field that has its default can be missing from the object.
+    for name in field_names(kind):
+        found[name] = getattr(value, name)
+    return {name: found[name] for name in sorted(found) if name in layout.data_fields or not _is_derived(kind, name)}
+
+
+@functools.lru_cache(CACHED_TYPES)
+def field_names(kind: type) -> tuple[str, ...]:
+    return tuple(field.name for field in dataclasses.fields(kind)) if dataclasses.is_dataclass(kind) else ()
 
 
 def hidden_attributes(record: Any) -> dict[str, Any]:
     """The attributes of a dataclass that are no fields."""
-    fields = {field.name for field in dataclasses.fields(record)}
+    kind: type = type(record)
+    fields = set(field_names(kind))
     return {name: value for name, value in attributes(record).items() if name not in fields}
 
 
@@ -196,20 +203,66 @@ def is_plain(value: Any) -> bool:
 
 def is_same(one: Any, other: Any) -> bool:
     """Stricter than `==`: classes, the order of dictionaries and hidden data count, and NaN is itself."""
-    kind = type(one)
-    if kind is not type(other):
-        return False
-    if kind in SCALARS:
-        return repr(one) == repr(other) if kind is float else bool(one == other)
-    if kind is dict:
-        return len(one) == len(other) and all(map(is_same, one, other)) and all(map(is_same, one.values(), other.values()))
-    if kind is list or kind is tuple:
-        return len(one) == len(other) and all(map(is_same, one, other))
-    if one is other:
-        return True
+    return _are_same((one,), (other,))
+
+
+def _are_same(ones: Iterable[Any], others: Iterable[Any]) -> bool:
+    """Both have the same length. A scalar costs no call."""
+    for one, other in zip(ones, others):
+        kind: Any = type(one)
+        if kind is not type(other):
+            return False
+        if kind is float:
+            # Only the text tells the two zeros apart.
+            same = (one == other and one != 0) or repr(one) == repr(other)
+        elif kind in SCALARS:
+            same = one == other
+        elif kind is dict:
+            same = len(one) == len(other) and _are_same(one, other) and _are_same(one.values(), other.values())
+        elif kind is list or kind is tuple:
+            same = len(one) == len(other) and _are_same(one, other)
+        else:
+            same = one is other or _is_same_object(one, other)
+        if not same:
+            return False
+    return True
+
+
+def _is_same_object(one: Any, other: Any) -> bool:
+    kind: type = type(one)
+    layout = _layout(kind)
+    fields = layout.data_fields
+    if layout.is_ordinary_dataclass and fields.issuperset(getattr(one, "__dict__", ())) and fields.issuperset(getattr(other, "__dict__", ())):
+        names = field_names(kind)
+        return _are_same([getattr(one, name) for name in names], [getattr(other, name) for name in names])
     parts = split(one)
     # `==` of an unknown class, such as an array, need not return a truth value.
     return (one == other) is True if parts is None else is_same(parts, split(other))
+
+
+class _Layout(NamedTuple):
+    """Where the objects of a class have their data."""
+
+    # The fields that the class cannot compute again.
+    data_fields: frozenset[str]
+    # The slots that are no fields.
+    other_slots: list[str]
+    # Whether the data are exactly the fields, unless the object's dictionary has more.
+    is_ordinary_dataclass: bool
+
+
+@functools.lru_cache(CACHED_TYPES)
+def _layout(kind: type) -> _Layout:
+    base, names = _known_base(kind), field_names(kind)
+    owners = [vars(owner) for owner in kind.__mro__ if owner not in (base or object).__mro__ and "__slots__" in vars(owner)]
+    slots = [name for owner in owners for name, slot in owner.items() if isinstance(slot, types.MemberDescriptorType) and name not in names]
+    fields = frozenset(name for name in names if not _is_derived(kind, name))
+    is_special = base is not None or issubclass(kind, enum.Enum) or slots or len(fields) < len(names)
+    return _Layout(fields, slots, dataclasses.is_dataclass(kind) and not is_special)
+
+
+def _is_derived(kind: type, name: str) -> bool:
+    return name == "__orig_class__" or isinstance(getattr(kind, name, None), functools.cached_property)
 
 
 @functools.cache
@@ -218,6 +271,7 @@ def _imported_class(name: str) -> Any:
     return getattr(importlib.import_module(module), own)
 
 
+@functools.lru_cache(CACHED_TYPES)
 def _known_base(kind: type) -> type | None:
     return next((base for base in kind.__mro__ if name_of(base) in _RECIPES), None)
 

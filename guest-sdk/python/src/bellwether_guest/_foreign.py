@@ -9,6 +9,7 @@ from typing import Any
 import cbor2
 
 from ._classes import name_of
+from ._decoder import loads
 
 # The start of version 1 of TypeScript's exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows.
 TYPESCRIPT = bytes.fromhex("85 e0 d81d00 6a") + b"typescript\x01"
@@ -21,7 +22,7 @@ _ISO: dict[type, str] = {date: _DAY, time: _TIME, datetime: f"{_DAY}[T ]{_TIME}"
 
 
 def load_typescript(data: bytes) -> Any:
-    return _plain(cbor2.loads(data[len(TYPESCRIPT) :]))
+    return _plain(loads(data[len(TYPESCRIPT) :]))
 
 
 def restore(value: Any, kind: Any) -> Any:

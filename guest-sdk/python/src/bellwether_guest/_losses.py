@@ -9,8 +9,9 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from ._classes import SCALARS, attributes, hidden_attributes, is_same
+from ._converters import Source, convert
 from ._reading import Reading
-from ._types import Source, convert, field_types
+from ._types import field_types
 from ._values import encode_given
 
 

@@ -7,39 +7,40 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, NamedTuple
+from typing import Any
+
+from ._classes import SCALARS
 
 _CONTAINERS = (dict, list, tuple, set, deque, bytearray)
 
 
-class _Note(NamedTuple):
-    # It keeps the object alive, so that no other one gets its id.
-    value: object
-    parts: Any
-    record: type | None = None
-
-
 class Reading:
     def __init__(self) -> None:
-        self._notes: dict[int, _Note] = {}
+        # By the ids of the objects.
+        self._parts: dict[int, Any] = {}
+        self._records: dict[int, type] = {}
+        # It keeps the objects alive, so that no others get their ids.
+        self._noted: list[object] = []
 
     def as_read(self, value: Any) -> Any:
         """A container with the items that it was read with, the fields that a record has read, or else the value itself."""
-        return note.parts if (note := self._notes.get(id(value))) else value
+        return self._parts.get(id(value), value)
 
     def record_of(self, value: object) -> type | None:
-        return note.record if (note := self._notes.get(id(value))) else None
+        return self._records.get(id(value))
 
     def note_containers(self, fields: dict[str, Any]) -> None:
         """Call it before a class gets these fields, because the class can change them in place."""
         pending = list(fields.values())
         for value in pending:
-            if isinstance(value, _CONTAINERS) and id(value) not in self._notes:
-                self._notes[id(value)] = _Note(value, value if isinstance(value, tuple) else copy.copy(value))
+            if type(value) not in SCALARS and isinstance(value, _CONTAINERS) and id(value) not in self._parts:
+                self._parts[id(value)] = value if isinstance(value, tuple) else copy.copy(value)
+                self._noted.append(value)
                 pending += value.values() if isinstance(value, dict) else value
 
     def note_record(self, value: object, record: type, fields: dict[str, Any]) -> None:
-        self._notes[id(value)] = _Note(value, dict(fields), record)
+        self._parts[id(value)], self._records[id(value)] = fields.copy(), record
+        self._noted.append(value)
 
 
 current: ContextVar[Reading | None] = ContextVar("reading", default=None)

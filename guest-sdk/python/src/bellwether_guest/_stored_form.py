@@ -9,21 +9,27 @@ import typing
 from collections import deque
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, timezone
-from typing import Any, NamedTuple
+from operator import is_
+from typing import Any
 
-from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, can_build, hidden_attributes, is_same, name_of
+from ._classes import CACHED_TYPES, MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, can_build, field_names, hidden_attributes, is_same, name_of
+from ._converters import Source, convert_key
+from ._encoder import SCALAR_ENCODERS, encode_text
 from ._errors import EncodeError, Error
 from ._foreign import TYPESCRIPT
-from ._items import ARRAY, BYTES, MAP, TAG, TEXT, UNSIGNED, Item, array_of, head, map_of, parse
+from ._items import ARRAY, BYTES, MAP, SET_TAG, TAG, TEXT, Array, Container, Map, array_of, head, major_of, map_of, parse
 from ._merge import merge
 from ._reading import Reading
-from ._types import Source, convert_key, field_types, read_fields
+from ._types import field_types, read_fields
 from ._values import EXACT, decode, encode, encode_exact
 
-_NOTHING = Item(b"\xf6")
-_UNLIKE_ANY = Item(b"")
+_NOTHING = b"\xf6"
+_UNLIKE_ANY = b""
+_TOO_DEEP = "it is nested too deeply, or contains itself"
 _COLLECTIONS = (list, tuple, deque, set, frozenset)
-_SET_TAG = 258
+
+# The scalars that have the same form in every entry. Rust can write bytes as an array.
+_LEAVES = {kind: function for kind, function in SCALAR_ENCODERS.items() if kind is not bytes}
 
 
 class StoredForm:
@@ -31,99 +37,155 @@ class StoredForm:
 
     def __init__(self, data: bytes, value: object, wanted: object, reading: Reading) -> None:
         self._start = next((start for start in (EXACT, TYPESCRIPT) if data.startswith(start)), b"")
-        self._encoder = _Encoder(is_exact=self._start == EXACT, is_typed=wanted is not Any)
-        self._read: Item | None = None
+        self._is_typed = wanted is not Any
+        self._read: bytes | None = None
         with suppress(EncodeError, ValueError):
             # Without a type, a value that Python has written has nothing to keep.
             if wanted is not Any or self._start or encode(value) != data:
                 self._stored = parse(data, len(self._start))
-                self._read = self._encoder._replace(reading=reading).item(value, self._stored, 0, is_own=True)
+                self._read = self._encode(value, reading)
 
     def changed_to(self, value: object) -> bytes | None:
         """The entry with the changes that lead to `value`, if it has anything to keep. The caller has to read it back."""
         if self._read is None:
             return None
         with suppress(EncodeError, ValueError):
-            result = self._encoder.item(value, self._stored, 0, is_own=True)
-            merged = merge(self._stored, self._read, result).data
-            whole = encode_exact(value)[len(EXACT) :] if self._start == EXACT else result.data
+            result = self._encode(value, None)
+            merged = merge(self._stored, self._read, result)
+            whole = encode_exact(value)[len(EXACT) :] if self._start == EXACT else result
             # An exact form of which nothing remains may no longer be needed.
-            if not self._start or merged == self._stored.data or merged != whole:
-                return self._start + merged
+            if not self._start or merged == self._stored or merged != whole:
+                return self._start + bytes(merged)
         return None
 
+    def _encode(self, value: object, reading: Reading | None) -> bytes:
+        return _Encoder(self._start == EXACT, reading).item(value, self._stored, 0, is_own=True, is_typed=self._is_typed)
 
-class _Encoder(NamedTuple):
-    is_exact: bool
-    # Only a type restores the forms of Rust.
-    is_typed: bool
-    # With it, a value is encoded as it was read.
-    reading: Reading | None = None
 
-    def item(self, value: Any, like: Item, depth: int, *, is_own: bool) -> Item:
-        """`like` is the stored item in the place of the value if `is_own`, and otherwise a neighbour."""
-        if depth > MAX_DEPTH:
-            raise ValueError("it is nested too deeply, or contains itself")
-        kind = type(value)
-        parts = self.reading.as_read(value) if self.reading else value
-        if kind not in SCALARS and dataclasses.is_dataclass(kind) and can_build(kind):
-            return self._dataclass(value, parts, like, depth + 1, is_own)
-        if self.is_exact and kind is not list and not (kind is dict and all(type(key) is str for key in value)):
+class _Encoder:
+    def __init__(self, is_exact: bool, reading: Reading | None) -> None:
+        self._is_exact = is_exact
+        # With it, a value is encoded as it was read.
+        self._reading = reading
+        # Counts the objects that may no longer be as they were read. Only an item with such an object has to be encoded in both ways.
+        self._altered = 0
+
+    def item(self, value: Any, like: bytes, depth: int, is_own: bool, is_typed: bool) -> bytes:
+        """`like` is the stored item in the place of the value if `is_own`, and otherwise a neighbour. Only a type restores the forms of Rust."""
+        kind: type = type(value)
+        reading = self._reading
+        parts = reading.as_read(value) if reading else value
+        if (keys := _field_keys(kind)) is not None:
+            return self._dataclass(value, parts, keys, like, depth + 1, is_own, is_typed)
+        if self._is_exact and kind is not list and not (kind is dict and all(type(key) is str for key in value)):
+            self._altered += 1
             # Such a container is not merged, so it counts as changed if it hides a default.
-            return _UNLIKE_ANY if self.reading and not _is_as_read(parts, self.reading) else Item(encode_exact(parts)[len(EXACT) :])
+            return _UNLIKE_ANY if reading and not _is_as_read(parts, reading) else encode_exact(parts)[len(EXACT) :]
+        if parts is not value and not _has_parts(value, parts):
+            self._altered += 1
+        item: Container
         if isinstance(value, dict):
-            record = self.reading.record_of(value) if self.reading else None
-            return map_of(self._entries(parts, None, like, depth + 1, is_own))._replace(source=value, record=record)
-        if isinstance(value, _COLLECTIONS):
-            return self._collection(parts, like, depth + 1)._replace(source=value)
-        return Item(_encode_leaf(_as_rust(parts, like.major) if self.is_typed else parts))
+            item = map_of(self._entries(parts, None, {}, like, depth + 1, is_own, is_typed))
+            item.record = reading.record_of(value) if reading else None
+        elif isinstance(value, _COLLECTIONS):
+            item = self._collection(parts, like, depth + 1, is_typed)
+        else:
+            return encode(_as_rust(parts, major_of(like)) if is_typed else parts)
+        item.source = value
+        return item
 
-    def _collection(self, value: Any, like: Item, depth: int) -> Item:
-        likes = like.parts if isinstance(like.parts, list) and like.parts else [_NOTHING]
+    def _collection(self, value: Any, like: bytes, depth: int, is_typed: bool) -> Container:
+        if depth > MAX_DEPTH and len(value):
+            raise ValueError(_TOO_DEEP)
+        likes = like.parts if isinstance(like, Array) and like.parts else [_NOTHING]
         if not isinstance(value, tuple) or len(likes) != len(value):
             # An item has to have the same bytes wherever it moves.
             likes = likes[:1] * len(value)
-        items = [self.item(part, its, depth, is_own=False) for part, its in zip(value, likes)]
-        if isinstance(value, (set, frozenset)):
+        is_set = isinstance(value, (set, frozenset))
+        items, given = [], []
+        for part, its in zip(value, likes):
+            if encode_leaf := _LEAVES.get(type(part)):
+                item = as_given = encode_leaf(part)
+            else:
+                altered = self._altered
+                item = as_given = self.item(part, its, depth, False, is_typed)
+                if self._altered != altered and self._reading and not is_set and isinstance(item, Container):
+                    as_given = _Encoder(self._is_exact, None).item(part, its, depth, False, is_typed)
+            items.append(item)
+            given.append(as_given)
+        if is_set:
             # No parts, because the members have another order than the stored ones.
-            tag = b"" if self.is_typed and like.major == ARRAY else head(TAG, _SET_TAG)
-            return Item(tag + array_of(sorted(items, key=lambda item: item.data)).data)
-        if self.reading:
-            as_given = self._replace(reading=None)
-            given = (item if item.source is None else as_given.item(item.source, its, depth, is_own=False) for item, its in zip(items, likes))
-            items = [item._replace(given=its.data) for item, its in zip(items, given)]
-        return array_of(items)
+            tag = b"" if is_typed and major_of(like) == ARRAY else head(TAG, SET_TAG)
+            return Container(tag + array_of(sorted(items)))
+        array = array_of(items)
+        array.given = given
+        return array
 
-    def _dataclass(self, value: Any, parts: Any, like: Item, depth: int, is_own: bool) -> Item:
+    def _dataclass(self, value: Any, parts: Any, keys: dict[str, bytes], like: bytes, depth: int, is_own: bool, is_typed: bool) -> Map:
         kind, prefix = value.__class__, b""
         if parts is not value:
             fields = {name: parts[name] for name in read_fields(kind) if name in parts}
-        elif not self.is_exact:
-            fields = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+            if self._is_exact or not _has_fields(value, fields):
+                self._altered += 1
+        elif not self._is_exact:
+            fields = {name: getattr(value, name) for name in keys}
         else:
             # The fields of a later release have become public attributes.
-            fields = {name: part for name, part in attributes(value).items() if not self.reading or name in read_fields(kind) or name[:1] == "_"}
+            found = attributes(value)
+            fields = {name: part for name, part in found.items() if name in read_fields(kind) or name[:1] == "_"} if self._reading else found
+            if len(fields) != len(found):
+                self._altered += 1
             # A dictionary stays one for its other readers, if its fields are enough to restore the object.
-            if like.major != MAP or hasattr(kind, "__post_init__") or hidden_attributes(value):
-                prefix = head(TAG, OBJECT_TAG) + head(ARRAY, 2) + _encode_leaf(name_of(kind))
-        return map_of(self._entries(fields, kind, like, depth, is_own), prefix)._replace(source=value, record=kind)
+            if major_of(like) != MAP or hasattr(kind, "__post_init__") or hidden_attributes(value):
+                prefix = head(TAG, OBJECT_TAG) + head(ARRAY, 2) + encode_text(name_of(kind))
+        item = map_of(self._entries(fields, kind, keys, like, depth, is_own, is_typed), prefix)
+        item.source, item.record = value, kind
+        return item
 
-    def _entries(self, entries: Any, dataclass: type | None, like: Item, depth: int, is_own: bool) -> dict[bytes, Item]:
-        likes: dict[bytes, Item] = like.parts if isinstance(like.parts, dict) else {}
-        untyped = _untyped_fields(dataclass) if dataclass and self.is_typed else ()
-        first_key, first = next(iter(likes.items())) if likes and not dataclass else (_NOTHING.data, _NOTHING)
-        keys = {key: _encode_leaf(_key_as_rust(key, Item(first_key).major) if self.is_typed else key) for key in entries}
-        if is_own:
+    def _entries(
+        self, entries: Any, dataclass: type | None, keys: dict[Any, bytes], like: bytes, depth: int, is_own: bool, is_typed: bool
+    ) -> dict[bytes, bytes]:
+        """`keys` has the bytes of the fields of the dataclass."""
+        if depth > MAX_DEPTH and len(entries):
+            raise ValueError(_TOO_DEEP)
+        likes = like.parts if isinstance(like, Map) else {}
+        untyped = _untyped_fields(dataclass) if dataclass and is_typed else ()
+        first_key, first = next(iter(likes.items())) if likes and not dataclass else (_NOTHING, _NOTHING)
+        if not dataclass or keys.keys() != entries.keys():
+            major = major_of(first_key)
+            keys = {key: encode_text(key) if type(key) is str else encode(_key_as_rust(key, major) if is_typed else key) for key in entries}
+        if is_own and (kinds := {type(key) for key, data in keys.items() if data not in likes}):
             # Another spelling of a stored key, such as a UUID in capitals, must not become a second key.
-            kinds = {type(key) for key, data in keys.items() if data not in likes}
+            keys = keys.copy()
             for data, kind in itertools.product(likes.keys() - keys.values(), kinds):
                 with suppress(Error, TypeError, ValueError):
-                    keys[convert_key(decode(data), kind, Source.PLAIN if self.is_typed else Source.LITERAL)] = data
+                    keys[convert_key(decode(bytes(data)), kind, Source.PLAIN if is_typed else Source.LITERAL)] = data
         items = {}
         for key, part in entries.items():
-            data, encoder = keys[key], self._replace(is_typed=False) if key in untyped else self
-            items[data] = encoder.item(part, likes.get(data, first), depth, is_own=is_own and data in likes)
+            data = keys[key]
+            if encode_leaf := _LEAVES.get(type(part)):
+                items[data] = encode_leaf(part)
+            else:
+                items[data] = self.item(part, likes.get(data, first), depth, is_own and data in likes, is_typed and key not in untyped)
         return items
+
+
+@functools.lru_cache(CACHED_TYPES)
+def _field_keys(kind: type) -> dict[str, bytes] | None:
+    """Nothing unless the class is encoded as a dataclass."""
+    return {name: encode_text(name) for name in field_names(kind)} if can_build(kind) and dataclasses.is_dataclass(kind) else None
+
+
+def _has_fields(record: Any, fields: dict[str, Any]) -> bool:
+    """Whether the fields of a dataclass are these very objects, in this order."""
+    return tuple(fields) == field_names(record.__class__) and not [name for name, part in fields.items() if getattr(record, name, record) is not part]
+
+
+def _has_parts(container: Any, parts: Any) -> bool:
+    """Whether a container still has the very objects of its copy."""
+    if type(container) is not type(parts) or len(container) != len(parts) or not all(map(is_, container, parts)):
+        return False
+    return not isinstance(container, dict) or all(map(is_, container.values(), parts.values()))
 
 
 def _is_as_read(value: Any, reading: Reading) -> bool:
@@ -144,14 +206,6 @@ def _untyped_fields(record: type) -> set[str]:
             name for name, kind in field_types(record).items() if any(part in (Any, object, dict, list) for part in (kind, *typing.get_args(kind)))
         }
     return set()
-
-
-def _encode_leaf(value: object) -> bytes:
-    """cbor2 takes long to set up an encoder, so the most frequent values do without one."""
-    if type(value) is str:
-        data = value.encode()
-        return head(TEXT, len(data)) + data
-    return head(UNSIGNED, value) if type(value) is int and 0 <= value < 2**64 else encode(value)
 
 
 def _key_as_rust(key: Any, major: int) -> object:

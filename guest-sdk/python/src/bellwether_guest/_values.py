@@ -12,14 +12,30 @@ import functools
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 import cbor2
 
-from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, UnnamedClass, build, can_build, hidden_attributes, is_plain, is_same, name_of, split
+from ._classes import (
+    MAX_DEPTH,
+    OBJECT_TAG,
+    SCALARS,
+    UnnamedClass,
+    build,
+    can_build,
+    field_names,
+    hidden_attributes,
+    is_plain,
+    is_same,
+    name_of,
+    split,
+)
+from ._converters import Source, convert
+from ._decoder import loads
+from ._encoder import dumps
 from ._errors import DecodeError, EncodeError, InvalidError
 from ._foreign import TYPESCRIPT, load_typescript
-from ._types import Source, convert, label, named_classes
+from ._types import label, named_classes
 
 # The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
 # to fail, or they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to no shared value.
@@ -59,19 +75,19 @@ DELETE: Final = Marker.DELETE
 def encode(value: object, *, canonical: bool = False, met: Counter[type] | None = None) -> bytes:
     """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses and enums."""
 
-    def encode_other(encoder: cbor2.CBOREncoder, other: Any) -> None:
+    def simplify(other: Any) -> object:
+        kind: type = type(other)
         if met is not None:
-            met[type(other)] += 1
-        if dataclasses.is_dataclass(type(other)):
-            fields = {field.name: getattr(other, field.name) for field in dataclasses.fields(other)}
-            encoder.encode(fields | hidden_attributes(other) if canonical else fields)
-        elif isinstance(other, enum.Enum) and not isinstance(other, (Missing, Marker)):
-            encoder.encode(other.value)
-        else:
-            raise TypeError(_no_form(type(other)))
+            met[kind] += 1
+        if dataclasses.is_dataclass(kind):
+            fields = {name: getattr(other, name) for name in field_names(kind)}
+            return fields | hidden_attributes(other) if canonical else fields
+        if isinstance(other, enum.Enum) and not isinstance(other, (Missing, Marker)):
+            return other.value
+        _refuse(other)
 
     try:
-        return cbor2.dumps(value, default=encode_other, canonical=canonical)
+        return dumps(value, simplify, canonical=canonical, restart=None if met is None else met.clear)
     except Exception as why:
         raise _encode_error(value, why) from why
 
@@ -153,7 +169,7 @@ def is_exact(data: bytes) -> bool:
 def decode(data: bytes, wanted: Any = Any) -> Any:
     if is_exact(data):
         return _checked(lambda: convert(_load_exact(data[len(EXACT) :], named_classes(wanted)), wanted, Source.EXACT), wanted)
-    return _checked(lambda: convert(load_typescript(data) if data.startswith(TYPESCRIPT) else cbor2.loads(data), wanted), wanted)
+    return _checked(lambda: convert(load_typescript(data) if data.startswith(TYPESCRIPT) else loads(data), wanted), wanted)
 
 
 def decode_plain(data: bytes) -> Any:
@@ -162,7 +178,7 @@ def decode_plain(data: bytes) -> Any:
         raise DecodeError("the value has classes of Python, which this serializer cannot keep: name its type in the guest")
     if data.startswith(TYPESCRIPT):
         raise DecodeError("the value has a type of TypeScript such as Date, Set or Map, which this serializer cannot keep: convert it to plain data")
-    return _checked(lambda: cbor2.loads(data), Any)
+    return _checked(lambda: loads(data), Any)
 
 
 def _checked(read: Callable[[], Any], wanted: Any) -> Any:
@@ -178,7 +194,7 @@ def _checked(read: Callable[[], Any], wanted: Any) -> Any:
 
 def encode_exact(value: object) -> bytes:
     try:
-        return EXACT + cbor2.dumps(_tagged(value, 0))
+        return EXACT + dumps(_tagged(value, 0), _refuse)
     except Exception as why:
         raise _encode_error(value, why) from why
 
@@ -194,16 +210,16 @@ def _tagged(value: Any, depth: int) -> Any:
     if kind is dict and all(type(key) is str for key in value):
         return {key: _tagged(item, depth + 1) for key, item in value.items()}
     if kind in (Missing, Marker) or not can_build(kind):
-        raise TypeError(_no_form(kind))
+        _refuse(value)
     return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(split(value), depth + 1)])
 
 
 def _load_exact(data: bytes, named: Mapping[str, type]) -> Any:
-    return cbor2.loads(data, tag_hook=lambda _, tag: build(tag.value[0], tag.value[1:], named))
+    return loads(data, lambda parts: build(parts[0], parts[1:], named))
 
 
-def _no_form(kind: type) -> str:
-    return f"{kind.__name__} has no form in CBOR: convert it to a dictionary or a dataclass"
+def _refuse(value: object) -> NoReturn:
+    raise TypeError(f"{type(value).__name__} has no form in CBOR: convert it to a dictionary or a dataclass")
 
 
 def _encode_error(value: object, why: Exception) -> EncodeError:
