@@ -1,9 +1,11 @@
+import shutil
 import socket
 import ssl
 import subprocess
 import threading
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import hypothesis
 import pytest
@@ -11,6 +13,8 @@ from mirror import Mirror
 
 from bellwether_guest import Cache, testing
 from bellwether_guest._memory import caches, checks
+
+LAST_RELEASE = "5f191d24"
 
 pytest.register_assert_rewrite("cases", "update_cases")
 
@@ -31,6 +35,16 @@ def plain_cache(request, monkeypatch):
         return Cache("plain", serializer="json")
     monkeypatch.setattr(caches.Cache, "check_value", lambda _, data: checks.check_json(data))
     return Cache("plain")
+
+
+@pytest.fixture(scope="session")
+def comparison(tmp_path_factory):
+    """A copy of `comparison/`, with the last release from the repository's history as the package `released_guest`."""
+    tests, folder = Path(__file__).parent, tmp_path_factory.mktemp("comparison")
+    shutil.copytree(tests / "comparison", folder, dirs_exist_ok=True)
+    command = ["git", "archive", "--prefix=released_guest/", f"{LAST_RELEASE}:guest-sdk/python/src/bellwether_guest"]
+    subprocess.run(["tar", "-xf", "-"], input=subprocess.check_output(command, cwd=tests.parents[2]), cwd=folder, check=True)
+    return folder
 
 
 class Echo(BaseHTTPRequestHandler):

@@ -16,6 +16,7 @@ from urllib.parse import quote
 import library
 import pytest
 from cases import CASES
+from test_codec import COMPARISONS
 from update_cases import CASES_OF_1_2, UPDATE_CASES
 
 BELLWETHER = os.environ.get("BELLWETHER", "")
@@ -142,6 +143,18 @@ def component_of_1_1(tmp_path_factory):
     return folder / "tests.wasm"
 
 
+@pytest.fixture(scope="module")
+def comparing_component(comparison, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("comparing")
+    create_project(folder, "1.2.0")
+    shutil.copytree(comparison, folder, dirs_exist_ok=True)
+    world = folder / "wit/world.wit"
+    world.write_text(re.sub(r".*wasi:http.*\n", "", world.read_text()))
+    built = build(folder)
+    assert built.returncode == 0, built.stderr
+    return folder / "tests.wasm"
+
+
 @pytest.fixture(params=["new_component", "released_component"])
 def component(request):
     return request.getfixturevalue(request.param)
@@ -199,6 +212,22 @@ def test_list_that_all_languages_share(new_component, redis, case, file):
     guest = start(new_component, redis, case)
     _, errors = guest.communicate(json.dumps(json.loads((ROOT / file).read_bytes())))
     assert guest.returncode == 0, errors
+
+
+@pytest.mark.parametrize(("name", "seeds"), COMPARISONS.items())
+def test_codec_agrees_with_the_last_release(comparing_component, redis, name, seeds):
+    # Fewer seeds, because a component is slower and has a time limit.
+    guest = start(comparing_component, redis, name, str(min(seeds, 150)))
+    _, errors = guest.communicate()
+    assert guest.returncode == 0, errors
+
+
+@pytest.mark.skipif("SPEED" not in os.environ, reason="it measures: set SPEED to a number of records, and give pytest `-s`")
+def test_codec_speed(comparing_component, redis):
+    guest = start(comparing_component, redis, "speed", os.environ["SPEED"], str(max(1, 1500 // int(os.environ["SPEED"]))))
+    output, errors = guest.communicate()
+    assert guest.returncode == 0, errors
+    print(f"\n{output}")
 
 
 def test_updates_of_several_processes_all_count(new_component, redis):
