@@ -15,11 +15,14 @@ from typing import Any
 import cbor2
 
 from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS
-from ._items import ARRAY, BREAK, BYTES, MAP, NEGATIVE, NO_LENGTH, TAG, TEXT, UNSIGNED
+from ._items import ARRAY, BREAK, BYTES, MAP, NEGATIVE, NO_LENGTH, SET_TAG, TAG, TEXT, UNSIGNED
 
 _CONSTANTS = (False, True, None)
 # By their first byte: the function that reads the rest, and its size.
 _FLOATS = {first: (struct.Struct(form).unpack_from, struct.calcsize(form)) for first, form in ((0xF9, ">e"), (0xFA, ">f"), (0xFB, ">d"))}
+
+# cbor2 has methods for the contents of these tags, which saves it from reading the head again.
+_TAGGED_STRINGS = {0: cbor2.CBORDecoder.decode_datetime_string, 37: cbor2.CBORDecoder.decode_uuid}
 
 # A shared value, a namespace of texts, and the mark of CBOR itself. They only wrap an item, which can even be the end of their container.
 _WRAPPING_TAGS = (28, 256, 55799)
@@ -32,7 +35,7 @@ def loads(data: bytes, build: Callable[[Any], Any] | None = None) -> Any:
     decoder = _Decoder(data, build)
     try:
         (value,), end = decoder.read(0, 1, 0)
-    except Exception:  # noqa: BLE001, S110 - cbor2 raises its own error below, or reads the value, such as a map with arrays as keys
+    except Exception:  # noqa: BLE001, S110 - cbor2 raises its own error below, or reads the value, such as a map with maps as keys
         pass
     else:
         # A slice does not notice the end of the data.
@@ -100,7 +103,7 @@ class _Decoder:
                     self._check_keys(parts[::2])
                 item, rest = {}, iter(parts)
                 for key in rest:
-                    item[key] = next(rest)
+                    item[key if type(key) is not list else _as_key(key)] = next(rest)
             elif major == ARRAY:
                 item, at = self.read(at, argument, depth + 1)
             elif major == TEXT:
@@ -109,11 +112,8 @@ class _Decoder:
                 item = -1 - argument
             elif major == BYTES:
                 item = data[at : (at := at + argument)]
-            elif major == TAG and argument == OBJECT_TAG and self._build:
-                parts, at = self.read(at, 1, depth + 1)
-                item = self._build(parts[0])
-            elif major == TAG and argument in _WRAPPING_TAGS:
-                raise ValueError("it has a tag that cannot be read by itself")
+            elif major == TAG:
+                item, at = self._read_tagged(argument, start - 1, at, depth + 1)
             else:
                 item, at = self._read_other(start - 1)
             items.append(item)
@@ -124,18 +124,42 @@ class _Decoder:
         return None if build is None else lambda _, tag: build(tag.value)
 
     def _check_keys(self, keys: list[Any]) -> None:
-        """cbor2 makes the parts of a key immutable. A list as a key fails by itself, but an object or a tag can hide one."""
+        """cbor2 makes the parts of a key immutable. A map or a set as a key fails by itself, but an object or a tag can hide one."""
         kinds = set(map(type, keys))
         if cbor2.CBORTag in kinds or (self._build and not kinds <= SCALARS):
             raise ValueError("a key may have mutable parts")
 
+    def _read_tagged(self, tag: int, start: int, content: int, depth: int) -> tuple[Any, int]:
+        if tag == OBJECT_TAG and self._build:
+            (parts,), end = self.read(content, 1, depth)
+            return self._build(parts), end
+        major = self._data[content] >> 5
+        if tag in _TAGGED_STRINGS and major in (BYTES, TEXT):
+            return self._ask_library(_TAGGED_STRINGS[tag], content)
+        if tag == SET_TAG and major == ARRAY:
+            (members,), end = self.read(content, 1, depth)
+            self._check_keys(members)
+            return {member if type(member) is not list else _as_key(member) for member in members}, end
+        if tag in _WRAPPING_TAGS:
+            raise ValueError("it has a tag that cannot be read by itself")
+        return self._read_other(start)
+
     def _read_other(self, start: int) -> tuple[Any, int]:
+        item, end = self._ask_library(cbor2.CBORDecoder.decode, start)
+        if _REFERENCE.search(self._data, start, end) and _SHARED.search(self._data, start, end):
+            raise ValueError("it may refer to a shared value")
+        return item, end
+
+    def _ask_library(self, method: Callable[[cbor2.CBORDecoder], Any], at: int) -> tuple[Any, int]:
         if self._library is None:
             file = io.BytesIO(self._data)
             self._library = file, cbor2.CBORDecoder(file, tag_hook=self.tag_hook(), read_size=1, max_depth=MAX_DEPTH)
         file, decoder = self._library
-        file.seek(start)
-        item, end = decoder.decode(), file.tell()
-        if _REFERENCE.search(self._data, start, end) and _SHARED.search(self._data, start, end):
-            raise ValueError("it may refer to a shared value")
-        return item, end
+        file.seek(at)
+        return method(decoder), file.tell()
+
+
+def _as_key(items: list[Any]) -> tuple[Any, ...]:
+    if not SCALARS.issuperset(map(type, items)):
+        raise ValueError("a key may have mutable parts")
+    return tuple(items)

@@ -30,6 +30,7 @@ _COLLECTIONS = (list, tuple, deque, set, frozenset)
 
 # The scalars that have the same form in every entry. Rust can write bytes as an array.
 _LEAVES = {kind: function for kind, function in SCALAR_ENCODERS.items() if kind is not bytes}
+_LEAF_CLASSES = frozenset(_LEAVES)
 
 
 class StoredForm:
@@ -97,6 +98,10 @@ class _Encoder:
     def _collection(self, value: Any, like: bytes, depth: int, is_typed: bool) -> Container:
         if depth > MAX_DEPTH and len(value):
             raise ValueError(_TOO_DEEP)
+        if type(value) is list and _LEAF_CLASSES.issuperset(map(type, value)):
+            array = array_of([_LEAVES[type(part)](part) for part in value])
+            array.given = array.parts
+            return array
         likes = like.parts if isinstance(like, Array) and like.parts else [_NOTHING]
         if not isinstance(value, tuple) or len(likes) != len(value):
             # An item has to have the same bytes wherever it moves.

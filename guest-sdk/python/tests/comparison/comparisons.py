@@ -105,7 +105,8 @@ def corners(_):
             for rest in (b"", b"\xff", b"\x01\xff", bytes(9) + b"\xff"):
                 compare(codec, "decode", start + bytes([first]) + rest)
     shared = ["82 d81c80 d81d00", "82 c6d81c01 c682d81c02d81d00", "82 c6d81c01 c682d9001c02d9001d00", "d90100 82 63616263 d81900"]
-    for data in (*shared, "", "9f d9d9f7ff 01ff", "a2 0101 f502", "a1 c68101 01", "a1 a0 01", "9b ffffffffffffffff 01", "7b ffffffffffffffff 61"):
+    keys = [f"{start} {key} 01" for start in ("a1", "d90102 82") for key in ("c68101", "81c68101", "a0", "8101", "818101", "d901028101", "f5")]
+    for data in (*shared, *keys, "", "9f d9d9f7ff 01ff", "a2 0101 f502", "9b ffffffffffffffff 01", "7b ffffffffffffffff 61"):
         compare(codec, "decode", bytes.fromhex(data))
     compare(codec, "decode", EXACT + b"\xa1" + cbor2.dumps(cbor2.CBORTag(27, ["builtins.tuple", [1]])) + b"\x01")
     for depth in (49, 50, 99, 100, 101, 102, 127):
