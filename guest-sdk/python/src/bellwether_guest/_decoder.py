@@ -9,7 +9,9 @@ from __future__ import annotations
 import io
 import re
 import struct
+import sys
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import cbor2
@@ -19,7 +21,15 @@ from ._items import ARRAY, BREAK, BYTES, MAP, NEGATIVE, NO_LENGTH, SET_TAG, TAG,
 
 _CONSTANTS = (False, True, None)
 # By their first byte: the function that reads the rest, and its size.
-_FLOATS = {first: (struct.Struct(form).unpack_from, struct.calcsize(form)) for first, form in ((0xF9, ">e"), (0xFA, ">f"), (0xFB, ">d"))}
+_FLOATS = {first: (struct.Struct(form).unpack, struct.calcsize(form)) for first, form in ((0xF9, ">e"), (0xFA, ">f"), (0xFB, ">d"))}
+
+# By their first byte: the major type, the argument if that byte has it, and otherwise its size. Other bytes start nothing that is read here.
+_HEADS: dict[int, tuple[int, Any, int]] = {
+    **{major << 5 | small: (major, small, 0) for major in range(8) for small in range(24)},
+    **{major << 5 | 24 + power: (major, None, 1 << power) for major in range(8) for power in range(4)},
+    **{major << 5 | NO_LENGTH: (major, None, 0) for major in (ARRAY, MAP)},
+}
+_ARGUMENTS = {struct.calcsize(form): struct.Struct(form).unpack for form in (">B", ">H", ">L", ">Q")}
 
 # cbor2 has methods for the contents of these tags, which saves it from reading the head again.
 _TAGGED_STRINGS = {0: cbor2.CBORDecoder.decode_datetime_string, 37: cbor2.CBORDecoder.decode_uuid}
@@ -33,34 +43,32 @@ _SHARED, _REFERENCE = re.compile(rb"[\0\xd8]\x1c"), re.compile(rb"[\0\xd8]\x1d")
 def loads(data: bytes, build: Callable[[Any], Any] | None = None) -> Any:
     """The first item. `build` makes an object of the content of each tag that cbor2 does not know."""
     decoder = _Decoder(data, build)
-    try:
-        (value,), end = decoder.read(0, 1, 0)
-    except Exception:  # noqa: BLE001, S110 - cbor2 raises its own error below, or reads the value, such as a map with maps as keys
-        pass
-    else:
-        # A slice does not notice the end of the data.
-        if end <= len(data):
-            return value
+    # Any exception, because cbor2 then raises its own error, or reads the value, such as a map with maps as keys.
+    with suppress(Exception):
+        return decoder.read(1, 0)[0]
     return cbor2.loads(data, tag_hook=decoder.tag_hook())
 
 
 class _Decoder:
     def __init__(self, data: bytes, build: Callable[[Any], Any] | None) -> None:
         self._data, self._build = data, build
-        self._library: tuple[io.BytesIO, cbor2.CBORDecoder] | None = None
+        # A file counts its position without allocating numbers.
+        self._file = io.BytesIO(data)
+        self._library: cbor2.CBORDecoder | None = None
 
-    def read(self, at: int, count: int | None, depth: int) -> tuple[list[Any], int]:
-        """So many items, or all up to a break, and their end. Only a container or a tag costs a call, and the most frequent items come first."""
+    def read(self, count: int | None, depth: int) -> list[Any]:
+        """So many items, or all up to a break. Only a container or a tag costs a call, and the most frequent items come first."""
         if depth > MAX_DEPTH:
             raise ValueError("it is nested deeply")
-        data = self._data
+        file = self._file
         items: list[Any] = []
-        for _ in range(len(data) if count is None else count):
-            first = data[at]
-            at += 1
+        string, length = b"", 0
+        for _ in range(sys.maxsize if count is None else count):
+            first = ord(file.read(1))
             # A text of under 24 bytes.
             if 0x60 <= first < 0x78:
-                items.append(data[at : (at := at + (first - 0x60))].decode())
+                string = file.read(length := first - 0x60)
+                items.append(string.decode())
                 continue
             if first < 24:
                 items.append(first)
@@ -71,53 +79,41 @@ class _Decoder:
                     continue
                 if first in _FLOATS:
                     unpack, size = _FLOATS[first]
-                    items += unpack(data, at)
-                    at += size
+                    items += unpack(file.read(size))
                     continue
                 if first == BREAK and count is None:
                     break
 
-            start, major = at, first >> 5
-            argument: Any = first & 31
-            if argument >= 24:
-                if argument == 24:
-                    argument = data[at]
-                    at += 1
-                elif argument == 25:
-                    argument = data[at] * 256 + data[at + 1]
-                    at += 2
-                elif argument < 28:
-                    argument = int.from_bytes(data[at : (at := at + (4 if argument == 26 else 8))], "big")
-                elif argument == NO_LENGTH and major in (ARRAY, MAP):
-                    argument = None
-                else:
-                    raise ValueError("it has an unusual head")
+            major, argument, size = _HEADS[first]
+            if size:
+                (argument,) = _ARGUMENTS[size](file.read(size))
 
             if major == UNSIGNED:
                 item = argument
             elif major == MAP:
-                parts, at = self.read(at, argument and 2 * argument, depth + 1)
+                parts = self.read(argument and 2 * argument, depth + 1)
                 if argument is None and len(parts) % 2:
                     raise ValueError("a key has no value")
                 if self._build or self._library:
                     self._check_keys(parts[::2])
-                item, rest = {}, iter(parts)
-                for key in rest:
-                    item[key if type(key) is not list else _as_key(key)] = next(rest)
+                rest = iter(parts)
+                item = {key if type(key) is not list else _as_key(key): next(rest) for key in rest}
             elif major == ARRAY:
-                item, at = self.read(at, argument, depth + 1)
-            elif major == TEXT:
-                item = data[at : (at := at + argument)].decode()
+                item = self.read(argument, depth + 1)
+            elif major == TEXT or major == BYTES:
+                string = file.read(length := argument)
+                item = string.decode() if major == TEXT else string
             elif major == NEGATIVE:
                 item = -1 - argument
-            elif major == BYTES:
-                item = data[at : (at := at + argument)]
             elif major == TAG:
-                item, at = self._read_tagged(argument, start - 1, at, depth + 1)
+                item = self._read_tagged(argument, 1 + size, depth + 1)
             else:
-                item, at = self._read_other(start - 1)
+                item = self._read_other(1 + size)
             items.append(item)
-        return items, at
+        # Only the last string can be cut unnoticed, because every other read fails at the end of the file.
+        if len(string) != length:
+            raise ValueError("it ends within a string")
+        return items
 
     def tag_hook(self) -> Callable[[object, cbor2.CBORTag], Any] | None:
         build = self._build
@@ -129,37 +125,35 @@ class _Decoder:
         if cbor2.CBORTag in kinds or (self._build and not kinds <= SCALARS):
             raise ValueError("a key may have mutable parts")
 
-    def _read_tagged(self, tag: int, start: int, content: int, depth: int) -> tuple[Any, int]:
+    def _read_tagged(self, tag: int, head_size: int, depth: int) -> Any:
         if tag == OBJECT_TAG and self._build:
-            (parts,), end = self.read(content, 1, depth)
-            return self._build(parts), end
-        major = self._data[content] >> 5
+            return self._build(self.read(1, depth)[0])
+        major = self._data[self._file.tell()] >> 5
         if tag in _TAGGED_STRINGS and major in (BYTES, TEXT):
-            return self._ask_library(_TAGGED_STRINGS[tag], content)
+            return _TAGGED_STRINGS[tag](self._library or self._open_library())
         if tag == SET_TAG and major == ARRAY:
-            (members,), end = self.read(content, 1, depth)
+            (members,) = self.read(1, depth)
             self._check_keys(members)
-            return {member if type(member) is not list else _as_key(member) for member in members}, end
+            return set(map(_as_key, members))
         if tag in _WRAPPING_TAGS:
             raise ValueError("it has a tag that cannot be read by itself")
-        return self._read_other(start)
+        return self._read_other(head_size)
 
-    def _read_other(self, start: int) -> tuple[Any, int]:
-        item, end = self._ask_library(cbor2.CBORDecoder.decode, start)
+    def _read_other(self, head_size: int) -> Any:
+        start = self._file.seek(-head_size, io.SEEK_CUR)
+        item, end = (self._library or self._open_library()).decode(), self._file.tell()
         if _REFERENCE.search(self._data, start, end) and _SHARED.search(self._data, start, end):
             raise ValueError("it may refer to a shared value")
-        return item, end
+        return item
 
-    def _ask_library(self, method: Callable[[cbor2.CBORDecoder], Any], at: int) -> tuple[Any, int]:
-        if self._library is None:
-            file = io.BytesIO(self._data)
-            self._library = file, cbor2.CBORDecoder(file, tag_hook=self.tag_hook(), read_size=1, max_depth=MAX_DEPTH)
-        file, decoder = self._library
-        file.seek(at)
-        return method(decoder), file.tell()
+    def _open_library(self) -> cbor2.CBORDecoder:
+        self._library = cbor2.CBORDecoder(self._file, tag_hook=self.tag_hook(), read_size=1, max_depth=MAX_DEPTH)
+        return self._library
 
 
-def _as_key(items: list[Any]) -> tuple[Any, ...]:
-    if not SCALARS.issuperset(map(type, items)):
+def _as_key(item: Any) -> Any:
+    if type(item) is not list:
+        return item
+    if not SCALARS.issuperset(map(type, item)):
         raise ValueError("a key may have mutable parts")
-    return tuple(items)
+    return tuple(item)
