@@ -1,7 +1,7 @@
 // Writes the result of an update, with the ignored fields and the unchanged bytes of the stored value.
 
 import { TAG, decode } from "./cbor";
-import { type Item, MAJOR, headOf, isSameBytes, joinBytes, splitItem } from "./cbor-items";
+import { type Item, MAJOR, charactersOf, headOf, isSameBytes, joinBytes, splitItem } from "./cbor-items";
 import { indicesOf } from "./migration/data";
 import type { Edits } from "./migration/edits";
 
@@ -12,9 +12,6 @@ export interface Replacement {
 }
 
 type Fields = Map<string, { key: Item; value: Item }>;
-
-/** Engines limit the number of arguments in a call. */
-const MAX_ARGUMENTS = 4096;
 
 /** `before` encodes what was read from `stored`, `edits` is how the two differ, and `after` encodes the result. */
 export function merge(stored: Uint8Array, before: Uint8Array, after: Uint8Array, edits?: Edits): { cbor: Uint8Array; replacements: Replacement[] } {
@@ -105,9 +102,5 @@ function hasConvertedKey(stored: Fields, before: Fields): boolean {
 
 /** A text that only equal items share. The length of a stored text need not have its shortest form. */
 function idOf({ major, argument, bytes }: Item): string {
-  let id = String(major);
-  for (let at = major === MAJOR.text ? bytes.length - argument : 0; at < bytes.length; at += MAX_ARGUMENTS) {
-    id += String.fromCharCode(...bytes.subarray(at, at + MAX_ARGUMENTS));
-  }
-  return id;
+  return String(major) + charactersOf(bytes, major === MAJOR.text ? bytes.length - argument : 0);
 }

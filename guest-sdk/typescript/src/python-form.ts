@@ -13,7 +13,7 @@ export const OBJECT_TAG = 27;
 
 const DAY_TAG = 1004;
 
-/** Converts an item as cborg decodes it. Throws for a class without a plain form. */
+/** Converts an item in which each map is a `Map` and each tag a `Tagged`. Throws for a class without a plain form. */
 export function plainOfPython(item: unknown): unknown {
   if (Array.isArray(item)) return item.map(plainOfPython);
   if (item instanceof Map) return new Map(Array.from(item, ([key, value]) => [plainOfPython(key), plainOfPython(value)]));
