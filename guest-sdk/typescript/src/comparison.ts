@@ -7,6 +7,8 @@ import { privateReaders } from "./private-fields";
 import { isShared } from "./shared-tags";
 import { isWellFormed } from "./text";
 
+type Parts = Record<string, unknown>;
+
 /** Whether both have the same types and data. A bigint may be read as a number at each place where `old` has an integer. */
 export function isSame(given: unknown, read: unknown, old?: unknown, seen = new Map<object, object>()): boolean {
   if (typeof given === "bigint" && (typeof old === "bigint" || Number.isInteger(old))) return Object.is(dataOf(given), dataOf(read));
@@ -15,11 +17,20 @@ export function isSame(given: unknown, read: unknown, old?: unknown, seen = new 
   if (seen.get(given) === read) return true;
   seen.set(given, read);
   if (Object.getPrototypeOf(given) !== Object.getPrototypeOf(read)) return false;
-  const [a, b] = [dataOf(given), dataOf(read)];
-  if (!isObject(a) || !isObject(b) || a instanceof Uint8Array) return isSameLeaf(a, b);
-  if (isInstance(given) && !keepsPrivateData(given, read)) return false;
-  const [keys, was] = [new Set([...Object.keys(a), ...Object.keys(b)]), Object(dataOf(old)) as object];
-  return [...keys].every((key) => isSame(Reflect.get(a, key), Reflect.get(b, key), Reflect.get(was, key), seen));
+  const isPlain = isPlainData(given);
+  const a = isPlain ? given : dataOf(given);
+  const b = isPlain ? read : dataOf(read);
+  if (!isPlain && (!isObject(a) || !isObject(b) || a instanceof Uint8Array)) return isSameLeaf(a, b);
+  if (!isPlain && isInstance(given) && !keepsPrivateData(given, read)) return false;
+  const keys = keysOfBoth(a as Parts, b as Parts);
+  const was = old === undefined ? undefined : (dataOf(old) as Parts | null);
+  for (let at = 0; at < keys.length; at++) {
+    const key = keys[at] as string;
+    const part = (a as Parts)[key];
+    const other = (b as Parts)[key];
+    if (!isSamePrimitive(part, other) && !isSame(part, other, was?.[key], seen)) return false;
+  }
+  return true;
 }
 
 /** Whether two results of `parse` are the same, apart from what it makes anew in each run, such as the time. `again` repeats the first run. */
@@ -40,7 +51,9 @@ export function isSameReading(first: unknown, other: unknown, again: () => unkno
 
 /** Whether two decoded values have the same data, whatever their types. */
 export function isSameData(first: unknown, second: unknown): boolean {
-  const [a, b] = [dataOf(first), dataOf(second)];
+  if (isSamePrimitive(first, second)) return true;
+  const a = dataOf(first);
+  const b = dataOf(second);
   if (!isObject(a) || !isObject(b) || a instanceof Uint8Array) return isSameLeaf(a, b);
   const keys = Object.keys(a);
   if (Array.isArray(a) !== Array.isArray(b) || keys.length !== Object.keys(b).length) return false;
@@ -52,15 +65,26 @@ export function isSameData(first: unknown, second: unknown): boolean {
  * form is no conflict. Nor is a property that only one of them has, because `parse` decides that.
  */
 export function conflictOf(given: unknown, read: unknown): "data" | "class" | undefined {
+  if (isPlainData(given) && isPlainData(read)) return conflictOfParts(given, read, false);
   // A tag can be read as the type that it stands for.
   if (given instanceof Tagged && !isShared(given)) return read instanceof Tagged ? conflictOf(given.value, read.value) : undefined;
   if (isInstance(given) && isInstance(read) && !(read instanceof (Object.getPrototypeOf(given) as object).constructor)) return "class";
   const [a, b] = [dataOf(given), dataOf(read)];
   if (!isObject(a) || !isObject(b) || a instanceof Uint8Array) return isSameLeaf(a, b) ? undefined : "data";
+  return conflictOfParts(a as Parts, b as Parts, given instanceof Map);
+}
+
+function conflictOfParts(a: Parts, b: Parts, needsAll: boolean): "data" | "class" | undefined {
   if (Array.isArray(a) ? !Array.isArray(b) || a.length !== b.length : Array.isArray(b)) return "data";
-  for (const [key, part] of Object.entries(a)) {
-    const isCompared = part !== undefined && (given instanceof Map || Object.hasOwn(b, key));
-    const conflict = isCompared ? conflictOf(part, Reflect.get(b, key)) : undefined;
+  const keys = Object.keys(a);
+  for (let at = 0; at < keys.length; at++) {
+    const key = keys[at] as string;
+    const part = a[key];
+    if (part === undefined || !(needsAll || Object.hasOwn(b, key))) continue;
+    const other = b[key];
+    // This spares most leaves a call. Zero is left out because it equals -0.
+    if (part === other && typeof part !== "object" && part !== 0) continue;
+    const conflict = conflictOf(part, other);
     if (conflict !== undefined) return conflict;
   }
   return undefined;
@@ -109,11 +133,30 @@ function keepsPrivateData(given: object, read: object): boolean {
 /** The outermost level of a value as a primitive, as bytes, or as an object whose data is in its properties. */
 function dataOf(value: unknown): unknown {
   if (typeof value === "bigint") return Number.isSafeInteger(Number(value)) ? Number(value) : value;
+  if (typeof value !== "object" || isPlainData(value)) return value ?? null;
   if (value instanceof Date || value instanceof Float) return value.valueOf();
   if (value instanceof Set) return [...value];
   if (value instanceof Map) return [...value.keys()].every((key) => typeof key === "string") ? Object.fromEntries(value) : [...value];
   if (value instanceof ArrayBuffer) return new Uint8Array(value);
   return ArrayBuffer.isView(value) ? ownBytes(value) : (value ?? null);
+}
+
+function keysOfBoth(a: object, b: object): string[] {
+  const keys = Object.keys(a);
+  const others = Object.keys(b);
+  for (let at = 0; at < others.length; at++) if (keys[at] !== others[at]) return [...new Set([...keys, ...others])];
+  return keys;
+}
+
+/** Whether it is an ordinary object or array. Most are, and need none of the tests for other types. */
+function isPlainData(value: unknown): value is Parts {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === Array.prototype;
+}
+
+function isSamePrimitive(a: unknown, b: unknown): boolean {
+  return typeof a !== "object" && Object.is(a, b);
 }
 
 function isSameLeaf(a: unknown, b: unknown): boolean {

@@ -39,10 +39,11 @@ export class StoredValue<T> {
   replace(result: unknown): Written<T> {
     // Encoded first, because `parse` may get the result and change it in place.
     const { plain, exact } = this.#formsOf(result);
-    const write = () => this.#values.writeUpdated(result, this.#cbor, this.#dates);
+    const write = (encoded?: Encoded) => this.#values.writeUpdated(result, this.#cbor, this.#dates, encoded);
     // A merge can succeed without it, as if `parse` has made a `Date` of a text in JSON.
-    const whole = orUndefined(write);
+    const whole = orUndefined(() => write(plain));
     if (plain === undefined) return whole ?? write();
+    if (whole !== undefined && this.#hasNothingToKeep(whole, plain)) return whole;
     for (const cbor of this.#candidates(plain.cbor, exact, whole)) {
       if (whole !== undefined && isSameBytes(cbor, whole.cbor)) break;
       const value = orUndefined(() => this.#values.read(cbor));
@@ -54,6 +55,14 @@ export class StoredValue<T> {
       if (!isExact && isSame(expected, value, this.#cbor ? decode(this.#cbor) : 0)) return { ...plain, cbor, isExact, value };
     }
     return whole ?? write();
+  }
+
+  /** Whether a merge would only give `whole` again, because the value that was read has all the stored bytes. */
+  #hasNothingToKeep(whole: Written<T>, plain: Encoded): boolean {
+    const [stored, before] = [this.#cbor, this.#before];
+    if (stored === undefined || before?.plain === undefined) return false;
+    if (!hasExactForm(stored)) return whole.cbor === plain.cbor && isSameBytes(stored, before.plain.cbor);
+    return !this.#values.isAlwaysPlain && before.exact !== undefined && isSameBytes(stored.subarray(EXACT.length), before.exact);
   }
 
   *#candidates(plain: Uint8Array, exact: Uint8Array | undefined, whole: Written<T> | undefined): Generator<Uint8Array> {

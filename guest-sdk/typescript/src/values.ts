@@ -74,8 +74,7 @@ export class Values<T> {
   }
 
   /** The form that gives the value back as it is. If the serializer has no such form, it is the plain one. */
-  writeComputed(value: unknown, replaced?: Uint8Array, dates?: DateTexts): Written<T> {
-    const encoded = encodeValue(value, "plain", dates);
+  writeComputed(value: unknown, replaced?: Uint8Array, dates?: DateTexts, encoded = encodeValue(value, "plain", dates)): Written<T> {
     let plain: Written<T> | undefined, exact: Encoded;
     try {
       plain = this.#needsExact(encoded, replaced) ? undefined : this.#readBack(value, encoded);
@@ -95,8 +94,8 @@ export class Values<T> {
   }
 
   /** The form of a computed value, or that of `set` for one that loses only a class. Throws if its readers would get something else. */
-  writeUpdated(value: unknown, replaced: Uint8Array | undefined, dates: DateTexts): Written<T> {
-    const computed = orUndefined(() => this.writeComputed(value, replaced, dates));
+  writeUpdated(value: unknown, replaced: Uint8Array | undefined, dates: DateTexts, plain?: Encoded): Written<T> {
+    const computed = orUndefined(() => this.writeComputed(value, replaced, dates, plain));
     const written = computed && computed.change === undefined ? computed : this.#readable(this.writeGiven(value, replaced, dates));
     const conflict = conflictOf(value, written.value);
     if (conflict === undefined || this.isAlwaysPlain || (conflict === "data" && this.#isNormalized(value, written.value))) return written;
