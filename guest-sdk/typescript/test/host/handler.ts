@@ -7,6 +7,7 @@ import { perform } from "../parity/call";
 import { DIFFERENT_CALLS } from "../parity/differences";
 import { CALLS } from "../parity/index";
 import { REFUSAL_CASES } from "../refusal-cases";
+import { compareSeeds } from "../release/comparisons";
 import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 
@@ -49,6 +50,10 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
   async call(name, request) {
     const { given, collects } = await request.json();
     return new Response(await perform(CALLS[name] ?? DIFFERENT_CALLS[name], given, collects), { headers: { "x-requests": String(requests) } });
+  },
+  async compare(name, request) {
+    const { first, count } = await request.json();
+    return new Response(outcomeOf(() => (compareSeeds(name, first, count), "passed")));
   },
   load: async (_, request) => new Response(await fetch(await request.text()).then(({ status }) => `${status}`, String)),
   async reject() {

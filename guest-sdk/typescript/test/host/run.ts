@@ -16,6 +16,7 @@ import { DIFFERENCES, DIFFERENT_CALLS, HOST_DIFFERENCES } from "../parity/differ
 import { makeGiven } from "../parity/given";
 import { CALLS, VARIABLES } from "../parity/index";
 import { REFUSAL_CASES } from "../refusal-cases";
+import { COMPARISONS } from "../release/comparisons";
 import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 import { startServer } from "../web-server";
@@ -107,6 +108,15 @@ after(web.stop);
 for (const name of Object.keys(CASES)) test(name, () => runCase(name));
 
 for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : { ...UPDATE_CASES, ...WORLD_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
+
+// The engine has its own conversions of texts and numbers. They are the same in every world.
+for (const name of Object.keys(CONTRACT === "1.2.0" ? COMPARISONS : {})) {
+  test(`${name} is that of the last release`, async () => {
+    for (let first = 0; first < 100; first += 5) {
+      assert.equal(await post(`/compare/${encodeURIComponent(name)}`, JSON.stringify({ first, count: 5 })), "passed");
+    }
+  });
+}
 
 test("bundle options choose the contract of the world", () => {
   const script = 'import("../../../src/bundler/index.mjs").then((sdk) => console.log(sdk.bundleOptions().resolve.conditionNames.join()))';
