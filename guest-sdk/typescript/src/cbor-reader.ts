@@ -3,6 +3,7 @@
 // A component interprets its JavaScript, so each call and each allocation counts. The usual items need one call, and no loop over their bytes.
 
 import { Float, Simple, TAG, Tagged, ownBytes, refuseBytes } from "./cbor-types";
+import { IS_DEFAULT_ENGINE } from "./engine/kind";
 
 /** `undefined` leaves it a `Tagged`. */
 export type ConvertTag = (tag: number, content: unknown) => unknown;
@@ -20,11 +21,9 @@ interface Reading {
 const BREAK = 0xff;
 const CUT_SHORT = "it ends within an item";
 
-/** Short texts are cut from a string of this many bytes. Each may keep that string in memory, so it is not the whole value. */
-const WINDOW = 4096;
-const SHORT_TEXT = 512;
-
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+/** In other engines, the `TextDecoder` can be a library whose calls cost more than a short loop. */
+const TEXTS = IS_DEFAULT_ENGINE ? UTF8 : { decode: (bytes: Uint8Array) => shortAscii(bytes) ?? UTF8.decode(bytes) };
 const NO_BYTES = new Uint8Array();
 
 /** Reads the one item that `cbor` has from `start` to its end. */
@@ -33,12 +32,13 @@ export function readCbor(cbor: Uint8Array, start: number, { maps, isItem, conver
   const size = bytes.length;
   const view = new DataView(bytes.buffer, bytes.byteOffset, size);
   let at = start;
-  let window = "";
-  let windowStart = 0;
-  let windowEnd = 0;
 
   function item(keepsMap?: boolean): unknown {
     const first = bytes[at++] ?? refuseBytes(CUT_SHORT);
+    if (first >= 0x60 && first < 0x78) {
+      const from = at;
+      return (at += first - 0x60) <= size ? TEXTS.decode(bytes.subarray(from, at)) : refuseBytes(CUT_SHORT);
+    }
     if (first >= 0xe0) return simple(first);
     let argument = first & 31;
     if (argument >= 24) argument = longArgument(first);
@@ -50,14 +50,8 @@ export function readCbor(cbor: Uint8Array, start: number, { maps, isItem, conver
         return argument < 2 ** 53 - 1 ? -1 - argument : -1n - view.getBigUint64(at - 8);
       case 2:
         return first === 0x40 ? NO_BYTES : bytes.slice(skip(argument), at);
-      case 3: {
-        if (at + argument <= windowEnd || moveWindow(argument)) {
-          const from = at - windowStart;
-          const text = window.substring(from, from + argument);
-          if (!text.includes("\0")) return (at += argument), text;
-        }
-        return UTF8.decode(bytes.subarray(skip(argument), at));
-      }
+      case 3:
+        return TEXTS.decode(bytes.subarray(skip(argument), at));
       case 4: {
         const list: unknown[] = [];
         if (argument === Infinity) while (!skipBreak()) list.push(item());
@@ -134,16 +128,6 @@ export function readCbor(cbor: Uint8Array, start: number, { maps, isItem, conver
     return map;
   }
 
-  /** Returns whether the window now has the next `count` bytes. */
-  function moveWindow(count: number): boolean {
-    if (count > SHORT_TEXT || at + count >= size) return false;
-    windowStart = at;
-    windowEnd = Math.min(at + WINDOW, size);
-    // The bytes beyond ASCII are negative, and are clamped to zero. So each byte is one character, and a text without a zero is correct.
-    window = UTF8.decode(new Uint8ClampedArray(new Int8Array(bytes.buffer, bytes.byteOffset + at, windowEnd - at)));
-    return true;
-  }
-
   /** Returns the position of the skipped bytes. */
   function skip(count: number): number {
     return (at += count) <= size ? at - count : refuseBytes(CUT_SHORT);
@@ -163,6 +147,10 @@ export function readCbor(cbor: Uint8Array, start: number, { maps, isItem, conver
 export function objectIfTexts(map: Map<unknown, unknown>): unknown {
   for (const key of map.keys()) if (typeof key !== "string") return map;
   return Object.fromEntries(map);
+}
+
+function shortAscii(bytes: Uint8Array): string | undefined {
+  return bytes.length < 32 && bytes.every((byte) => byte < 0x80) ? String.fromCharCode(...bytes) : undefined;
 }
 
 function numberOfHalf(half: number): number {

@@ -3,10 +3,13 @@
 // A component interprets its JavaScript, so each call and each allocation counts. The usual items need one call and no allocation.
 
 import { MAJOR } from "./cbor-types";
+import { IS_DEFAULT_ENGINE } from "./engine/kind";
 import { isWellFormed } from "./text";
 
-/** Up to this length, a loop copies ASCII faster than a call of the `TextEncoder`. The length also fits into the first byte. */
-const SHORT_TEXT = 23;
+/** Up to this length, a loop copies ASCII faster than the `TextEncoder`, which in other engines can be a library. */
+const SHORT_TEXT = IS_DEFAULT_ENGINE ? 8 : 23;
+/** An object that serves as a table has many keys, and repeats none. */
+const MAX_KNOWN_KEYS = 256;
 const MAX_HEAD = 9;
 
 // Not `Buffer`, which in a component is a library that encodes in JavaScript.
@@ -19,6 +22,9 @@ export class Writer {
   /** The number of bytes so far. */
   size = 0;
   #buffer = new Uint8Array(64);
+  /** The length of the buffer, whose getter is a call. */
+  #capacity = 64;
+  readonly #keys = new Map<string, { bytes: Uint8Array; length: number }>();
 
   /** A copy, without the spare room. */
   slice(start = 0, end = this.size): Uint8Array {
@@ -27,14 +33,14 @@ export class Writer {
 
   append(bytes: Uint8Array): void {
     const at = this.size;
-    if ((this.size = at + bytes.length) > this.#buffer.length) this.#grow(0);
+    if ((this.size = at + bytes.length) > this.#capacity) this.#grow(0);
     this.#buffer.set(bytes, at);
   }
 
   head(major: number, argument: number): void {
     const at = this.size;
     let buffer = this.#buffer;
-    if (at + MAX_HEAD > buffer.length) buffer = this.#grow(MAX_HEAD);
+    if (at + MAX_HEAD > this.#capacity) buffer = this.#grow(MAX_HEAD);
     if (argument < 24) {
       buffer[at] = (major << 5) | argument;
       this.size = at + 1;
@@ -80,7 +86,7 @@ export class Writer {
     if (length <= SHORT_TEXT) {
       const start = this.size + 1;
       let buffer = this.#buffer;
-      if (start + length > buffer.length) buffer = this.#grow(length + 1);
+      if (start + length > this.#capacity) buffer = this.#grow(length + 1);
       let bits = 0;
       for (let at = 0; at < length; at++) bits |= buffer[start + at] = text.charCodeAt(at);
       if (bits < 0x80) {
@@ -89,10 +95,34 @@ export class Writer {
         return true;
       }
     }
+    if (IS_DEFAULT_ENGINE && length < 256) {
+      // ASCII has one byte for each character, so its head is known and it can be encoded in place. With a long text, a failed try costs too much.
+      const before = this.size;
+      this.head(MAJOR.text, length);
+      const start = this.size;
+      const buffer = (this.size = start + length) > this.#capacity ? this.#grow(0) : this.#buffer;
+      if (UTF8.encodeInto(text, buffer.subarray(start, start + length)).read === length) return true;
+      this.size = before;
+    }
     const bytes = UTF8.encode(text);
     this.head(MAJOR.text, bytes.length);
     this.append(bytes);
-    return bytes.length === length || isWellFormed(text);
+    return isWellFormed(text);
+  }
+
+  /** The same for a text that is likely to recur. */
+  key(text: string): boolean {
+    const at = this.size;
+    const known = this.#keys.get(text);
+    if (known !== undefined) {
+      if ((this.size = at + known.length) > this.#capacity) this.#grow(0);
+      this.#buffer.set(known.bytes, at);
+      return true;
+    }
+    if (!this.text(text)) return false;
+    // A small value would not gain by it.
+    if (at > 128 && this.#keys.size < MAX_KNOWN_KEYS) this.#keys.set(text, { bytes: this.slice(at), length: this.size - at });
+    return true;
   }
 
   float(value: number): void {
@@ -110,7 +140,7 @@ export class Writer {
   /** Writes `first`, and `count` bytes of `NUMBER`. */
   #number(first: number, count: number): void {
     const at = this.size;
-    const buffer = at + MAX_HEAD > this.#buffer.length ? this.#grow(MAX_HEAD) : this.#buffer;
+    const buffer = at + MAX_HEAD > this.#capacity ? this.#grow(MAX_HEAD) : this.#buffer;
     buffer[at] = first;
     buffer.set(NUMBER_BYTES, at + 1);
     this.size = at + 1 + count;
@@ -118,7 +148,8 @@ export class Writer {
 
   #grow(more: number) {
     // The margin keeps a few fields after a large text from doubling the buffer.
-    const buffer = new Uint8Array(Math.max(2 * this.#buffer.length, this.size + more + 1024));
+    this.#capacity = Math.max(2 * this.#capacity, this.size + more + 1024);
+    const buffer = new Uint8Array(this.#capacity);
     buffer.set(this.#buffer);
     return (this.#buffer = buffer);
   }

@@ -50,10 +50,15 @@ export function plainFormOf(cbor: Uint8Array): Uint8Array {
 export function decode(cbor: Uint8Array, dates?: DateTexts): unknown {
   const isExact = hasExactForm(cbor);
   const value = readEntry(cbor, isExact, (tag, content) => valueOfTag(tag, content, isExact, dates), dates);
-  if (!isExact && Array.isArray(value) && value.length === 5 && value[2] === "typescript" && value[3] === 1 && value[0] === null) {
+  if (!isExact && resemblesExactForm(value)) {
     throw new DecodeError("the serializer of the cache has dropped the types of a value: store plain data");
   }
   return value;
+}
+
+/** Whether it is what a serializer without simple values and tags makes of the exact form. */
+export function resemblesExactForm(value: unknown): boolean {
+  return Array.isArray(value) && value.length === 5 && value[2] === "typescript" && value[3] === 1 && value[0] === null;
 }
 
 /** An item for a stage. Every tag is a `Tagged` and every whole float a `Float`, so that encoding it again changes nothing. */

@@ -151,7 +151,7 @@ function keysOfBoth(a: object, b: object): string[] {
 /** Whether it is an ordinary object or array. Most are, and need none of the tests for other types. */
 function isPlainData(value: unknown): value is Parts {
   if (typeof value !== "object" || value === null) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
+  const prototype = Reflect.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === Array.prototype;
 }
 

@@ -31,6 +31,8 @@ export interface Encoded {
   ownTag: string | undefined;
   /** Whether it has a date or a set that was read from the plain form, so that its readers know such tags. */
   hasSharedTag: boolean;
+  /** Whether all its objects are ordinary ones or arrays. */
+  isPlainData: boolean;
 }
 
 /** The texts of stored dates by their times, for the copies that a `parse` makes. `undefined` if a time has several. */
@@ -77,6 +79,7 @@ class Encoder {
     losesTagged: false,
     ownTag: undefined,
     hasSharedTag: false,
+    isPlainData: true,
   };
   readonly #purpose: Purpose;
   readonly #dates: DateTexts | undefined;
@@ -96,12 +99,15 @@ class Encoder {
     if (typeof value === "string") {
       if (!this.#writer.text(value)) this.#loseSurrogate();
     } else if (typeof value === "number") {
-      if (!Number.isSafeInteger(value) || (value === 0 && Object.is(value, -0))) this.#writer.float(value);
+      if (value === 0 ? Object.is(value, -0) : (value | 0) !== value && !Number.isSafeInteger(value)) this.#writer.float(value);
       else if (value < 0) this.#writer.head(MAJOR.negative, -1 - value);
       else this.#writer.head(MAJOR.unsigned, value);
     } else if (typeof value === "object") {
-      if (value === null) this.#writer.head(MAJOR.simple, SIMPLE.null);
-      else this.#object(value, depth);
+      if (value === null) return this.#writer.head(MAJOR.simple, SIMPLE.null);
+      const prototype = Reflect.getPrototypeOf(value);
+      if (prototype === Object.prototype) this.#properties(value, depth);
+      else if (prototype === Array.prototype && Array.isArray(value)) this.#array(value, depth);
+      else this.#otherObject(value, prototype, depth);
     } else if (typeof value === "boolean") {
       this.#writer.head(MAJOR.simple, value ? SIMPLE.true : SIMPLE.false);
     } else if (value === undefined) {
@@ -125,10 +131,8 @@ class Encoder {
     return this.#tagged(isNegative ? TAG.negativeBignum : TAG.bignum, digits, depth);
   }
 
-  #object(value: object, depth: number): void {
-    const prototype = Object.getPrototypeOf(value) as object | null;
-    if (prototype === Object.prototype) return this.#properties(value, depth);
-    if (prototype === Array.prototype && Array.isArray(value)) return this.#array(value, depth);
+  #otherObject(value: object, prototype: object | null, depth: number): void {
+    this.notes.isPlainData = false;
     if (value instanceof Float) return this.#writer.float(value.valueOf());
     if (value instanceof Tagged) return isShared(value) ? this.#sharedTag(value, depth) : this.#givenTag(value, depth);
     if (value instanceof Simple && this.#purpose === "item") return this.#writer.head(MAJOR.simple, value.value);
@@ -207,8 +211,9 @@ class Encoder {
       if (value === undefined) continue;
       count++;
       if (pairs === undefined) {
-        if (!writer.text(key)) this.#loseSurrogate();
-        this.item(value, depth + 1);
+        if (!writer.key(key)) this.#loseSurrogate();
+        if (typeof value !== "string") this.item(value, depth + 1);
+        else if (!writer.text(value)) this.#loseSurrogate();
       } else {
         pairs.push(this.#pair(key, value, depth + 1));
       }

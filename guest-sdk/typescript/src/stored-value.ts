@@ -50,7 +50,11 @@ export class StoredValue<T> {
       if (value === undefined) continue;
       const [expected, isExact] = [whole === undefined ? result : whole.value, hasExactForm(cbor)];
       const again = () => (whole && orUndefined(() => this.#values.read(whole.cbor))) ?? expected;
-      if (isSameReading(expected, value, again)) return { ...(whole ?? { ...plain, change: undefined }), cbor, isExact, value };
+      if (isSameReading(expected, value, again)) {
+        // Only with a `parse` can the two readings still differ.
+        const isAsGiven = whole?.isAsGiven && !this.#values.hasParse;
+        return { ...(whole ?? { ...plain, change: undefined }), cbor, isExact, value, isAsGiven };
+      }
       // Integers stay plain for `increment` and for older readers. A missing entry is a counter at 0.
       if (!isExact && isSame(expected, value, this.#cbor ? decode(this.#cbor) : 0)) return { ...plain, cbor, isExact, value };
     }

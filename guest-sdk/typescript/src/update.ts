@@ -60,7 +60,7 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
     if (written === undefined) return { result, change: { tag: result === KEEP ? "keep" : "delete" } };
     sent = written;
     // If `parse` changes data, the caller gets what readers get, as from a computation.
-    const returned = conflictOf(result, written.value) ? (written.value as unknown as R) : result;
+    const returned = !written.isAsGiven && conflictOf(result, written.value) ? (written.value as unknown as R) : result;
     return { result: returned, stored, options, change: { tag: "set", val: written.cbor } };
   };
   let last: ReturnType<typeof decide>;

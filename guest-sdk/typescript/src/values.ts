@@ -3,7 +3,7 @@
 // The plain form is the one that all languages and released versions share. The exact form is for values that the plain one would change.
 
 import { orUndefined } from "./calls";
-import { type DateTexts, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag } from "./cbor";
+import { type DateTexts, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, resemblesExactForm } from "./cbor";
 import { conflictOf, keepsTypes, typedArraysOf } from "./comparison";
 import { DecodeError, EncodeError } from "./errors";
 import { textOf } from "./text";
@@ -13,6 +13,8 @@ export interface Written<T> extends Encoded {
   /** What each hit returns. */
   value: T;
   isExact: boolean;
+  /** Whether `value` is already known to have no conflict with the given one. */
+  isAsGiven?: boolean;
 }
 
 /** The names of the caches that have warned, for each kind of change, so that a harmless one does not hide the others. */
@@ -95,10 +97,12 @@ export class Values<T> {
 
   /** The form of a computed value, or that of `set` for one that loses only a class. Throws if its readers would get something else. */
   writeUpdated(value: unknown, replaced: Uint8Array | undefined, dates: DateTexts, plain?: Encoded): Written<T> {
+    if (plain?.isPlainData && plain.change === undefined && !this.hasParse && !resemblesExactForm(value)) return this.#withoutReadBack(plain);
     const computed = orUndefined(() => this.writeComputed(value, replaced, dates, plain));
     const written = computed && computed.change === undefined ? computed : this.#readable(this.writeGiven(value, replaced, dates));
     const conflict = conflictOf(value, written.value);
-    if (conflict === undefined || this.isAlwaysPlain || (conflict === "data" && this.#isNormalized(value, written.value))) return written;
+    if (conflict === undefined) return { ...written, isAsGiven: true };
+    if (this.isAlwaysPlain || (conflict === "data" && this.#isNormalized(value, written.value))) return written;
     // If the form loses nothing, `parse` alone has made the difference.
     const { change } = encodeValue(value, written.isExact ? "exact" : "plain");
     return change === undefined ? written : this.#refuse(change);
@@ -164,6 +168,20 @@ export class Values<T> {
     if (this.isAlwaysPlain || conflictOf(given, plain.value) === undefined || !this.#takesAny()) return plain;
     const exact = orUndefined(() => this.#unchanged(given, encodeValue(given, "exact", dates)));
     return exact !== undefined && conflictOf(given, exact.value) === undefined ? exact : plain;
+  }
+
+  /** For data that comes back as it is. Few updates need the copy that readers get, so it is decoded on demand. */
+  #withoutReadBack(encoded: Encoded): Written<T> {
+    let copy: T | undefined;
+    const read = () => (copy ??= this.read(encoded.cbor));
+    return {
+      ...encoded,
+      isExact: false,
+      isAsGiven: true,
+      get value() {
+        return read();
+      },
+    };
   }
 
   #readable(encoded: Encoded): Written<T> {

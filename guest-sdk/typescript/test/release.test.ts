@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 
-import { COMPARISONS, compare, compareSeeds } from "./release/comparisons";
+import { COMPARISONS, compare, compareSeeds, updateOf } from "./release/comparisons";
 
 mock.method(console, "warn", () => undefined);
 
@@ -31,6 +31,11 @@ test("heads are read or refused as by the last release", () => {
       }
     }
   }
+});
+
+test("update of plain data that resembles the exact form is that of the last release", () => {
+  const refusals = compare("a list like the exact form", (sdk) => [() => updateOf(sdk, Uint8Array.of(0), () => [null, 0, "typescript", 1, 0])]);
+  assert.deepEqual(refusals, [false]);
 });
 
 test("large values are read and written as by the last release", () => {

@@ -85,10 +85,15 @@ function readings(sdk: Sdk, entry: Uint8Array): Steps {
 }
 
 function updated(sdk: Sdk, samples: Samples, stored: Uint8Array | undefined, values = valuesOf(sdk, samples)): unknown {
+  return updateOf(sdk, stored, (old) => samples.changed(old), values);
+}
+
+/** What an update sends to the host, and what it returns. */
+export function updateOf(sdk: Sdk, stored: Uint8Array | undefined, change: (old: unknown) => unknown, values = new sdk.Values("compared", {}, () => true)) {
   const changes: unknown[] = [];
   const revision = { commit: (change: unknown) => (changes.push(change), { tag: "done" }), [Symbol.dispose]: () => undefined };
   const target = { revise: () => [stored, revision], apply: () => undefined, options: {} } as Target;
-  return [changes, sdk.update(target, values, (old) => samples.changed(old))];
+  return [changes, sdk.update(target, values, change)];
 }
 
 function outcomeOf(sdk: Sdk, step: () => unknown): string {
@@ -109,7 +114,8 @@ function describe(sdk: Sdk, value: unknown): string {
   const type = Object.getPrototypeOf(value)?.constructor?.name.replace(/\$\d+$/, "");
   // The release returns some of its encodings as a `Buffer`, which the host takes for the same bytes.
   if (ArrayBuffer.isView(value)) return `${value[Symbol.toStringTag]}(${sdk.ownBytes(value).join()})`;
-  const parts: unknown[] = Object.entries(value).flat();
+  // The release lacks this note of the encoder. The updates show its effect.
+  const parts: unknown[] = Object.entries(value).filter(([key]) => key !== "isPlainData").flat();
   if (value instanceof ArrayBuffer) parts.push(new Uint8Array(value));
   if (value instanceof Date || value instanceof Number) parts.push(value.valueOf());
   if (value instanceof Map || value instanceof Set) parts.push(...value);
