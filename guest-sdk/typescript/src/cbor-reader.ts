@@ -35,6 +35,7 @@ export function readCbor(cbor: Uint8Array, start: number, { maps, isItem, conver
 
   function item(keepsMap?: boolean): unknown {
     const first = bytes[at++] ?? refuseBytes(CUT_SHORT);
+    if (first < 24) return first;
     if (first >= 0x60 && first < 0x78) {
       const from = at;
       return (at += first - 0x60) <= size ? TEXTS.decode(bytes.subarray(from, at)) : refuseBytes(CUT_SHORT);
@@ -110,7 +111,9 @@ export function readCbor(cbor: Uint8Array, start: number, { maps, isItem, conver
     if (count === Infinity) return objectIfTexts(pairs(new Map(), count));
     const object: Record<string, unknown> = {};
     for (; count > 0; count--) {
-      const key = item();
+      // Most keys are short texts, and are spared a call.
+      const length = (bytes[at] ?? 0) - 0x60;
+      const key = length >= 0 && length < 24 && at + length < size ? TEXTS.decode(bytes.subarray(at + 1, (at += 1 + length))) : item();
       // An object reorders keys that begin with a digit, which matters if a later key is no text. An assignment to `__proto__` adds no property.
       if (typeof key !== "string" || key < ":" || key in object) {
         if (typeof key === "string" && Object.hasOwn(object, key)) onRepeatedKey?.();

@@ -1,7 +1,7 @@
 // Encodes a value in one pass, and notes what its bytes do not keep.
 
 import { EXACT, Float, MAJOR, MAX_DEPTH, SHARED_TAGS, Simple, TAG, TYPED_ARRAYS, Tagged, ownBytes } from "./cbor-types";
-import { Writer } from "./cbor-writer";
+import { type Writer, createWriter } from "./cbor-writer";
 import { EncodeError } from "./errors";
 import { hasPrivateFields, privateReaders } from "./private-fields";
 import { OBJECT_TAG } from "./python-form";
@@ -41,11 +41,11 @@ export type DateTexts = Map<number, string | undefined>;
 export function encode(value: unknown, purpose: Purpose, dates?: DateTexts): Encoded {
   if (value === undefined) throw new EncodeError("undefined stands for a missing entry, and cannot be stored: use null");
   try {
-    const writer = new Writer();
+    const writer = createWriter();
     const encoder = new Encoder(writer, purpose, dates);
     if (purpose === "exact") writer.append(EXACT);
     encoder.item(value, purpose === "exact" ? 1 : 0);
-    return { cbor: writer.slice(), ...encoder.notes };
+    return { cbor: writer.takeFrom(0), ...encoder.notes };
   } catch (cause) {
     throw cause instanceof EncodeError ? cause : new EncodeError(`a value could not be encoded: ${textOf(cause)}`, { cause });
   }
@@ -99,11 +99,12 @@ class Encoder {
     if (typeof value === "string") {
       if (!this.#writer.text(value)) this.#loseSurrogate();
     } else if (typeof value === "number") {
-      if (value === 0 ? Object.is(value, -0) : (value | 0) !== value && !Number.isSafeInteger(value)) this.#writer.float(value);
+      // `Number.isSafeInteger` is itself interpreted.
+      if (value === 0 ? Object.is(value, -0) : value % 1 !== 0 || value >= 2 ** 53 || value <= -(2 ** 53)) this.#writer.float(value);
       else if (value < 0) this.#writer.head(MAJOR.negative, -1 - value);
       else this.#writer.head(MAJOR.unsigned, value);
     } else if (typeof value === "object") {
-      if (value === null) return this.#writer.head(MAJOR.simple, SIMPLE.null);
+      if (value === null) return void this.#writer.head(MAJOR.simple, SIMPLE.null);
       const prototype = Reflect.getPrototypeOf(value);
       if (prototype === Object.prototype) this.#properties(value, depth);
       else if (prototype === Array.prototype && Array.isArray(value)) this.#array(value, depth);
@@ -135,7 +136,7 @@ class Encoder {
     this.notes.isPlainData = false;
     if (value instanceof Float) return this.#writer.float(value.valueOf());
     if (value instanceof Tagged) return isShared(value) ? this.#sharedTag(value, depth) : this.#givenTag(value, depth);
-    if (value instanceof Simple && this.#purpose === "item") return this.#writer.head(MAJOR.simple, value.value);
+    if (value instanceof Simple && this.#purpose === "item") return void this.#writer.head(MAJOR.simple, value.value);
     // Objects of the bindings belong to another realm, so types are known by their names.
     const type = Object.prototype.toString.call(value).slice(8, -1);
     if (type === "Object" && isPlain(prototype)) return this.#properties(value, depth);
@@ -212,7 +213,9 @@ class Encoder {
       count++;
       if (pairs === undefined) {
         if (!writer.key(key)) this.#loseSurrogate();
-        if (typeof value !== "string") this.item(value, depth + 1);
+        // The most usual leaves are spared a call.
+        if (typeof value === "number" && value > 0 && (value | 0) === value) writer.head(MAJOR.unsigned, value);
+        else if (typeof value !== "string") this.item(value, depth + 1);
         else if (!writer.text(value)) this.#loseSurrogate();
       } else {
         pairs.push(this.#pair(key, value, depth + 1));
@@ -228,7 +231,8 @@ class Encoder {
     for (; at < array.length; at++) {
       const value = array[(place.key = at)];
       if (value === undefined && !(at in array)) this.#lose("a hole of a sparse array", "fill it with null");
-      this.item(value, depth + 1);
+      if (typeof value !== "string") this.item(value, depth + 1);
+      else if (!this.#writer.text(value)) this.#loseSurrogate();
     }
     this.#leave(place, at);
     this.#checkKeys(array, array.length + 1);
@@ -303,13 +307,11 @@ class Encoder {
   /** Encodes a pair and takes it back from the writer, because its position is not known yet. */
   #pair(key: unknown, value: unknown, depth: number): Pair {
     const writer = this.#writer;
-    const start = writer.size;
+    const start = writer.position();
     this.item(key, depth);
-    const keyEnd = writer.size;
+    const keyBytes = writer.takeFrom(start);
     this.item(value, depth);
-    const pair = { key: writer.slice(start, keyEnd), value: writer.slice(keyEnd) };
-    writer.size = start;
-    return pair;
+    return { key: keyBytes, value: writer.takeFrom(start) };
   }
 
   /** For content, by the bytes of the keys, so that the order of insertion does not count. */
@@ -325,8 +327,7 @@ class Encoder {
   /** Begins a list or a map. `count` is a guess, which `#leave` corrects. */
   #enter(parent: object, depth: number, major: number, count: number): Place {
     if (depth > MAX_DEPTH) this.#refuseDepth();
-    const start = this.#writer.size;
-    this.#writer.head(major, count);
+    const start = this.#writer.head(major, count);
     return (this.#place = { outer: this.#place, parent, key: undefined, start, count });
   }
 
