@@ -41,6 +41,8 @@ def plain_cache(request, monkeypatch):
 def comparison(tmp_path_factory):
     """A copy of `comparison/`, with the last release from the repository's history as the package `released_guest`."""
     tests, folder = Path(__file__).parent, tmp_path_factory.mktemp("comparison")
+    if subprocess.run(["git", "cat-file", "-e", LAST_RELEASE], cwd=tests, check=False).returncode != 0:
+        pytest.skip(f"this checkout lacks the commit {LAST_RELEASE}: run `git fetch --unshallow`")
     shutil.copytree(tests / "comparison", folder, dirs_exist_ok=True)
     command = ["git", "archive", "--prefix=released_guest/", f"{LAST_RELEASE}:guest-sdk/python/src/bellwether_guest"]
     subprocess.run(["tar", "-xf", "-"], input=subprocess.check_output(command, cwd=tests.parents[2]), cwd=folder, check=True)

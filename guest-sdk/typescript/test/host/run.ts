@@ -17,6 +17,7 @@ import { makeGiven } from "../parity/given";
 import { CALLS, VARIABLES } from "../parity/index";
 import { REFUSAL_CASES } from "../refusal-cases";
 import { COMPARISONS } from "../release/comparisons";
+import { skip } from "../release/history";
 import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 import { startServer } from "../web-server";
@@ -111,7 +112,7 @@ for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : { ...UPDATE_CASES
 
 // The engine has its own conversions of texts and numbers. They are the same in every world.
 for (const name of Object.keys(CONTRACT === "1.2.0" ? COMPARISONS : {})) {
-  test(`${name} is that of the last release`, async () => {
+  test(`${name} is that of the last release`, { skip }, async () => {
     for (let first = 0; first < 100; first += 5) {
       assert.equal(await post(`/compare/${encodeURIComponent(name)}`, JSON.stringify({ first, count: 5 })), "passed");
     }
