@@ -289,12 +289,10 @@ pub(crate) async fn delete(settings: &Settings, command: &Delete) -> Result<u8, 
     if command.pattern.is_none() && command.key.is_none() {
         return Err(Failure::usage("there is nothing to delete: give KEY or --pattern"));
     }
-    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
-    let cache = owned.open()?;
+    let cache = command.owner.cache(settings, &command.cache, &command.stages).await?.open()?;
     let mut deleted = 0;
     if let Some(pattern) = &command.pattern {
         deleted += cache.delete_pattern(pattern).await?;
-        owned.note_other_tenants().await;
     }
     if let Some(key) = &command.key {
         deleted += u64::from(cache.delete(named(key, content.as_deref())?).await?);
