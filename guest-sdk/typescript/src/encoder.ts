@@ -88,6 +88,8 @@ class Encoder {
   readonly #writer: Writer;
   /** The innermost object around the present item. */
   #place: Place | undefined;
+  /** The size of the output at which the next search for a cycle is due. */
+  #nextCycleCheck = 2 ** 16;
 
   constructor(writer: Writer, purpose: Purpose, dates: DateTexts | undefined) {
     this.#writer = writer;
@@ -328,6 +330,7 @@ class Encoder {
   #enter(parent: object, depth: number, major: number, count: number): Place {
     if (depth > MAX_DEPTH) this.#refuseDepth();
     const start = this.#writer.head(major, count);
+    if (start > this.#nextCycleCheck) this.#checkCycle(start);
     return (this.#place = { outer: this.#place, parent, key: undefined, start, count });
   }
 
@@ -336,8 +339,15 @@ class Encoder {
     this.#place = place.outer;
   }
 
+  /** A large value in a cycle would fill the memory before it is nested too deep. */
+  #checkCycle(written: number): void {
+    this.#nextCycleCheck = 2 * written;
+    const parents = pathTo(this.#place).map(({ parent }) => parent);
+    if (new Set(parents).size < parents.length) this.#refuseDepth();
+  }
+
   #refuseDepth(): never {
-    // A cycle ends here too, so other values need no check for one.
+    // A cycle ends here too, so small values need no check for one.
     const path = pathTo(this.#place);
     const parents = path.map(({ parent }) => parent);
     const again = parents.findIndex((parent, at) => parents.indexOf(parent) < at);
