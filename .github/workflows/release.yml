@@ -21,10 +21,9 @@ jobs:
   binaries:
     strategy:
       matrix:
-        # The binaries for Linux need a C library at least as new as that of these systems.
         include:
-          - { runner: ubuntu-22.04, target: x86_64-unknown-linux-gnu }
-          - { runner: ubuntu-22.04-arm, target: aarch64-unknown-linux-gnu }
+          - { runner: ubuntu-24.04, target: x86_64-unknown-linux-gnu }
+          - { runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu }
           - { runner: macos-15, target: aarch64-apple-darwin }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
@@ -33,7 +32,25 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - run: cargo build --locked --profile dist --package bellwether-cli
+      # A program can need the glibc that it was linked with, and the runner's is too new for many users.
+      # The image supplies glibc 2.35 and the C compiler. Rust is that of the runner.
+      - name: Build for Linux, in a container with an older glibc
+        if: runner.os == 'Linux'
+        run: |
+          docker run --rm --user "$(id -u):$(id -g)" \
+            --volume "$(rustc --print sysroot):/opt/rust:ro" --volume "$PWD:$PWD" --workdir "$PWD" \
+            --env PATH=/opt/rust/bin:/usr/bin:/bin --env CARGO_HOME=/tmp/cargo \
+            docker.io/library/buildpack-deps:jammy \
+            cargo build --locked --profile dist --package bellwether-cli
+      - name: Check that glibc 2.35 is enough for the program
+        if: runner.os == 'Linux'
+        run: |
+          minor=$(readelf --version-info target/dist/bellwether | grep -oP 'GLIBC_2\.\K[0-9]+' | sort -n | tail -n 1)
+          echo "The program needs glibc 2.$minor."
+          test "$minor" -le 35
+      - name: Build for macOS
+        if: runner.os == 'macOS'
+        run: cargo build --locked --profile dist --package bellwether-cli
       - name: Check that the tag names this version
         if: github.ref_type == 'tag'
         run: test "$(target/dist/bellwether --version | cut -d ' ' -f 1,2)" = "bellwether ${GITHUB_REF_NAME#v}"
