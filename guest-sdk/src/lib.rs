@@ -4,7 +4,6 @@
 //!
 //! ```
 //! use std::error::Error;
-//! use std::time::Duration;
 //!
 //! use bellwether_guest::{Cache, Lock, LockOptions};
 //!
@@ -12,27 +11,15 @@
 //!
 //! async fn app() -> Result<(), Box<dyn Error>> {
 //!     let city = std::env::args().nth(1).ok_or("usage: give the name of a city")?;
+//!
+//!     // If the forecast is missing, one guest on all machines computes it. The others wait for it.
 //!     let forecasts = Cache::open("forecasts")?;
+//!     let forecast: String = forecasts.get_or_insert_with(&city, async || compute(&city)).await?;
 //!
-//!     if let Some(forecast) = forecasts.get::<String>(&city).await? {
-//!         println!("{forecast} (from the cache)");
-//!         return Ok(());
-//!     }
-//!
-//!     // Only one guest at a time computes the forecast of a city, on all machines together.
-//!     let lock = Lock::open(&format!("forecast of {city}"), LockOptions::default())?;
-//!     let guard = lock.acquire().await?;
-//!     // The previous holder of the lock may have computed it meanwhile.
-//!     let forecast = match forecasts.get(&city).await? {
-//!         Some(forecast) => forecast,
-//!         None => {
-//!             let forecast = compute(&city);
-//!             forecasts.set_for(&city, &forecast, Duration::from_secs(600)).await?;
-//!             forecast
-//!         }
-//!     };
-//!     guard.release().await?;
+//!     // A lock is for work that only one guest may do at a time.
+//!     let guard = Lock::open("bulletin", LockOptions::default())?.acquire().await?;
 //!     println!("{forecast}");
+//!     guard.release().await?;
 //!     Ok(())
 //! }
 //!
