@@ -476,8 +476,8 @@ def test_instances_have_their_own_random_numbers(new_component, redis):
     assert repeated(in_cpython(calls, {}), in_cpython(calls, {})) == {call for call in shared if not shared[call]}
 
 
-def test_readme_lists_the_tested_differences_from_cpython():
-    section = (SDK / "README.md").read_text("utf-8").partition("### Differences from CPython")[2].partition("\n#")[0]
+def test_reference_lists_the_tested_differences_from_cpython():
+    section = (SDK / "../../docs/reference/python.md").read_text("utf-8").partition("### Differences from CPython")[2].partition("\n#")[0]
     assert re.findall(r"(?m)^\| (.*?) \|", section)[2:] == [*library.AT_THE_START, *library.DIFFERENT]
 
 

@@ -142,10 +142,24 @@ def test_field_that_is_not_required_can_be_missing():
     assert [decode(encode(value), Note) for value in ({}, {"text": "a"})] == [{}, {"text": "a"}]
 
 
-def test_readme_has_examples_that_work(capsys):
+def run_examples(page):
+    """Runs the blocks of a page as one module, and returns its variables."""
     examples = {"__name__": __name__}
-    for code in re.findall(r"(?s)```python\n(.*?)```", (Path(__file__).parents[1] / "README.md").read_text()):
-        exec(compile(code, "README.md", "exec", dont_inherit=True), examples)  # noqa: S102 - the package's own text
+    blocks = re.findall(r"(?s)```python\n(.*?)```", (Path(__file__).parents[3] / page).read_text("utf-8"))
+    assert blocks
+    for number, code in enumerate(blocks, 1):
+        exec(compile(code, f"{page}, block {number}", "exec", dont_inherit=True), examples)  # noqa: S102 - the project's own text
+    return examples
+
+
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+@pytest.mark.parametrize("page", ["python.md", "python-values.md"])
+def test_reference_has_examples_that_work(page):
+    run_examples(f"docs/reference/{page}")
+
+
+def test_readme_has_examples_that_work(capsys):
+    examples = run_examples("guest-sdk/python/README.md")
     examples["Run"]().run()
     assert "Forecast(city='Oslo', degrees=14)" in capsys.readouterr().out
     examples["test_forecast_expires"]()

@@ -8,7 +8,8 @@ use crate::markdown::{pages, root};
 #[test]
 fn docs_links_lead_to_files_and_headings() {
     let mut broken = Vec::new();
-    for page in pages().unwrap().into_iter().chain(["CHANGELOG.md", "CONTRIBUTING.md"].map(String::from)) {
+    let others = ["CHANGELOG.md", "CONTRIBUTING.md", "guest-sdk/python/README.md", "guest-sdk/typescript/README.md"];
+    for page in pages().unwrap().into_iter().chain(others.map(String::from)) {
         let file = root().join(&page);
         broken.extend(broken_links(&file).into_iter().map(|link| format!("{page}: {link}")));
     }

@@ -87,7 +87,7 @@ SAME = [
 # Each call in each instance has another result.
 FRESH = ["secrets.token_hex()", "secrets.randbits(128)", "uuid.uuid4()", "random.Random().random()", "UNSEEDED.random()", "SYSTEM.random()"]
 
-# For each row of the README's table: calls, with a part of their result in a component that CPython's result lacks.
+# For each row of the reference's table: calls, with a part of their result in a component that CPython's result lacks.
 DIFFERENT = {
     "`hashlib.pbkdf2_hmac`, `hashlib.scrypt`": {f"hashlib.{name}": "AttributeError" for name in ("pbkdf2_hmac", "scrypt")},
     "digests and their names": {f"hashlib.new('{name}').name": "ValueError" for name in ("sha512_256", "SHA-256")},

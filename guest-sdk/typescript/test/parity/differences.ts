@@ -1,4 +1,4 @@
-// The table "Differences from Node.js" of the README. Each name here is the first cell of a row.
+// The table "Differences from Node.js" of docs/reference/typescript.md. Each name here is the first cell of a row.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { createCipheriv, createHash, createSign, randomBytes } from "node:crypto";
