@@ -30,4 +30,5 @@ if [ "$wanted" != "$(cat .venv/installed 2>/dev/null)" ] || grep -v '^\./vendor/
     echo "$wanted" >.venv/installed
 fi
 # The component gets the modules, and the folders and files after --data. It imports wasi:http only if it sends requests.
-exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm --http-on-demand --data static/ templates/
+# --warm-up, with paths to request or with MODULE:FUNCTION, runs that code during the build. New instances are faster then.
+exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm --http-on-demand --data static/ templates/ "$@"

@@ -12,10 +12,12 @@ import sys
 import types
 import weakref
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import cbor2
 
+from . import _warming
 from ._bindings import IN_COMPONENT
 from ._classes import name_of
 from ._contents import describe
@@ -61,7 +63,7 @@ class Mark:
     def __init__(self, function: Any, namespace: object, ignored: list[str]) -> None:
         self._function, self._ignored, self._family = function, ignored, (namespace, function_name(function))
         # Outside a component, one process has all entries.
-        self._is_in_all_instances = not IN_COMPONENT or is_building()
+        self._is_in_all_instances = not IN_COMPONENT or (is_building() and not _warming.is_running)
         self._taken: _Trace | None = None
         self._doubt: str | None = None
         self._join()
@@ -103,6 +105,19 @@ def forget_functions() -> None:
             mark._taken = None
     _families.clear()
     _first_holders.clear()
+
+
+@contextmanager
+def forgetting_calls() -> Iterator[None]:
+    """For a warm-up. A mark has to be taken in the instance, where `on_start` can give a captured variable another value."""
+    families = {name: set(family) for name, family in _families.items()}
+    holders, labels = dict(_first_holders), dict(_class_labels)
+    yield
+    forget_functions()
+    _class_labels.clear()
+    _families.update(families)
+    _first_holders.update(holders)
+    _class_labels.update(labels)
 
 
 def _label(kind: type) -> object:

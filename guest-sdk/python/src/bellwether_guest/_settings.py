@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from typing import TypeVar, overload
 
+from . import _warming
 from ._arguments import text
 from ._bindings import IN_COMPONENT, Absent, Err, find
 from ._errors import InvalidError, UnavailableError
@@ -28,6 +29,10 @@ def setting(name: str, default: object = MISSING) -> object:
     A component has no settings while it is built, so this cannot be called at the top of a module.
     """
     name = text(name, "name")
+    if _warming.is_running:
+        if name in in_memory:
+            return in_memory[name]
+        raise _warming.refusal(f'the setting {name} has no value in a build: call `testing.set_setting("{name}", …)` in a function of --warm-up')
     if is_building():
         raise too_early(f"the setting {name}")
     value = _configured(name)
@@ -47,6 +52,8 @@ def is_building() -> bool:
 
 
 def too_early(what: str) -> InvalidError:
+    if _warming.is_running:
+        return _warming.refusal(f"{what} has no value in a build: read it with `setting`, and call `testing.set_setting` in a function of --warm-up")
     return InvalidError(
         f"{what} is read while the component is built, when it has no value yet: "
         "read it in a function that runs later, such as `on_start` of `wsgi.handler`"

@@ -28,6 +28,7 @@ from ._wit import Tool, write_bindings
 __all__: list[str] = []
 
 _BUILD = Path("build")
+_WARM_UP_FAILURE = "build/entry/warm-up-failure.txt"
 
 # componentize-py mounts the folders of its path as /0, /1 and so on: the project, the entry, and then the packages.
 _PACKAGES = "/2"
@@ -39,7 +40,7 @@ import warnings
 # The comments of a WIT become docstrings of the bindings, with their backslashes.
 warnings.filterwarnings("ignore", category=SyntaxWarning, module=".*wit_world")
 from bellwether_guest._snapshot import load_app
-sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt")
+sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt", {{!a}}, "{PROJECT}/{_WARM_UP_FAILURE}")
 """
 
 # A quarter of the memory that a guest has by default.
@@ -95,7 +96,7 @@ def _package_files(site: Path, imports: set[str]) -> list[Path]:
     return [site / file for name in needed for file in files[name] if not file.startswith("..") and not file.endswith(useless)]
 
 
-def _write_entry(project: list[Path], imports: set[str]) -> None:
+def _write_entry(project: list[Path], imports: set[str], warm_up: list[str]) -> None:
     site = Path(sysconfig.get_path("purelib"))
     (_BUILD / "packed.txt").write_bytes(b"".join(bytes(file) + b"\n" for file in project))
     print(f"{_BUILD / 'packed.txt'} lists each file of the project that the component has", file=sys.stderr)
@@ -108,7 +109,8 @@ def _write_entry(project: list[Path], imports: set[str]) -> None:
             files[f"{_PACKAGES}/{file.relative_to(site).as_posix()}"] = pack(str(file))
     (_BUILD / "entry").mkdir(parents=True, exist_ok=True)
     (_BUILD / "entry/files.pickle").write_bytes(pickle.dumps(files, protocol=5))
-    (_BUILD / "entry/bellwether_entry.py").write_text(_ENTRY)
+    (_BUILD / "entry/bellwether_entry.py").write_text(_ENTRY.format(warm_up))
+    Path(_WARM_UP_FAILURE).unlink(missing_ok=True)
     # Python compares only the size and the second of a source, which two quick edits can share.
     shutil.rmtree(_BUILD / f"pycache{PROJECT}", ignore_errors=True)
 
@@ -125,9 +127,24 @@ def _componentize(tool: Tool, output: Path) -> None:
     try:
         tool.run("componentize", "bellwether_entry", "-p", ".", "-p", str(_BUILD / "entry"), "--output", str(output))
     except BaseException as error:
+        if Path(_WARM_UP_FAILURE).exists():
+            sys.exit(Path(_WARM_UP_FAILURE).read_text("utf-8"))
         if exports and type(error).__name__ == "PanicException" and "duplicate items" in str(error):
             sys.exit(f"{'one of the exports' if exports[1:] else 'the export'} `{'`, `'.join(exports)}` {problem}")
         raise
+
+
+def _warm_up_target(target: str) -> str:
+    """Checks what it can at once, because the warm-up begins late in the build."""
+    if target.startswith("/"):
+        return target
+    module, _, function = target.partition(":")
+    if not all(name.isidentifier() for name in (*module.split("."), function)):
+        raise argparse.ArgumentTypeError(f"`{target}` is no path and no function: give one such as /reports/1 or app:warm_up")
+    file = module.replace(".", "/")
+    if not Path(f"{file}.py").is_file() and not Path(file, "__init__.py").is_file():
+        raise argparse.ArgumentTypeError(f"the project has no {file}.py: name one of its modules, as in app:{function}")
+    return target
 
 
 def _main() -> None:
@@ -136,6 +153,15 @@ def _main() -> None:
     parser.add_argument("--output", required=True, type=Path, help="the file to write; it stays as it is if the build fails")
     parser.add_argument("--data", nargs="*", action="extend", help="what to pack beside modules, as patterns of .gitignore; by default all files")
     parser.add_argument("--http-on-demand", action="store_true", help="add wasi:http to the world if a module of the project imports a client")
+    parser.add_argument(
+        "--warm-up",
+        nargs="+",
+        action="extend",
+        default=[],
+        type=_warm_up_target,
+        metavar="/PATH|MODULE:FUNCTION",
+        help="paths to request and functions to call during the build, with locks and caches in memory, so that new instances are faster",
+    )
     options = parser.parse_args()
     # Python would handle Ctrl-C only after the tool has ended.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
@@ -145,7 +171,7 @@ def _main() -> None:
     adds_http = options.http_on_demand and _sends(imports) and not re.search(r"(identity|serializer|compressor)-stage", options.world)
     # For editors and type checkers. The component gets its own copy.
     tool = write_bindings(Path(), options.world, _BUILD / "bindings", adds_http=adds_http)
-    _write_entry(project, imports)
+    _write_entry(project, imports, options.warm_up)
     unfinished = _BUILD / f"{os.getpid()}.wasm"
     _componentize(tool, unfinished)
     sys.stderr.write((_BUILD / "entry/warnings.txt").read_text("utf-8"))

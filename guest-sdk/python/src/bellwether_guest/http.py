@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import SplitResult, quote, urlsplit
 
+from . import _warming
 from ._arguments import FOREVER, Duration, millis, text
 from ._bindings import IN_COMPONENT, Err, drop, find
 from ._errors import DeniedError, Error, InvalidError, UnavailableError
@@ -107,7 +108,10 @@ def _send(message: Request, target: SplitResult, time: int) -> Response:
 
 
 def _check(message: Request, time: int) -> None:
-    if is_building():
+    if _warming.is_running:
+        if _answer is None:
+            raise _warming.refusal("a request is sent, but a build has no network: call `testing.answer_requests` in a function of --warm-up")
+    elif is_building():
         raise InvalidError("a request is sent while the component is built, when it has no network: send it in a function that runs later")
     if not _TOKEN.fullmatch(message.method):
         raise InvalidError(f"{message.method!r} is no method of HTTP: give one such as GET")

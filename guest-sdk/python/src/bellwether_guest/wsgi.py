@@ -20,6 +20,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
+from . import _warming
 from ._bindings import Err, Ok, drop
 from ._report import print_exception
 from ._wasi_http import IncomingBody, ReaderGone, fields, write
@@ -35,6 +36,7 @@ def handler(application: Application, *, on_start: Callable[[], object] | None =
 
     An exception of the application is printed. The client gets the status 500, or a broken body if the response has begun. `on_start`
     runs in each instance before its first request, so it can read settings. If it fails, so does the request, and the next one tries again.
+    A warm-up does not run it.
     """
 
     class IncomingHandler:
@@ -42,7 +44,7 @@ def handler(application: Application, *, on_start: Callable[[], object] | None =
             nonlocal on_start
             body, response = IncomingBody(request, "request"), _Response(response_out)
             try:
-                if on_start is not None:
+                if on_start is not None and not _warming.is_running:
                     on_start()
                     on_start = None
                 _respond(application, _environ(request, body), response)

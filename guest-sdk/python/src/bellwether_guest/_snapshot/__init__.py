@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import gc
 import importlib
 import io
 import os
@@ -11,7 +12,7 @@ import socket
 import sys
 import tempfile
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from types import ModuleType
 from typing import Any
@@ -28,10 +29,11 @@ _LIBRARY, _BINDINGS = "/python", ("/world", "/bundled")
 _LEFT_OUT = {"__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo", "venv"}
 
 
-def load_app(packed: str, warnings: str) -> CheckedApp:
+def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str) -> CheckedApp:
     """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages.
 
-    `warnings` is a file to write, because componentize-py shows the output of this code only if the build fails.
+    `warnings` is a file to write, because componentize-py shows the output of this code only if the build fails. `targets` are those of
+    `--warm-up`, and the file `failure` gets the reason if the warm-up fails.
     """
     kept = files.Files()
     for part in (_load(packed), _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
@@ -44,13 +46,32 @@ def load_app(packed: str, warnings: str) -> CheckedApp:
         app = CheckedApp(importlib.import_module("app"))
     with open(warnings, "w", encoding="utf-8") as file:
         file.writelines(f"warning: {difference}\n" for difference in app.differences())
+    if targets:
+        _warm_up(list(targets), failure)
     # `strptime` would otherwise compile this module in each instance.
     importlib.import_module("_strptime")
     if "urllib.request" in sys.modules:
         importlib.import_module("bellwether_guest._urllib").install()
     # The folders of the build are gone when the component runs.
     sys.pycache_prefix, sys.dont_write_bytecode, tempfile.tempdir = None, True, None
+    if targets:
+        # The collector writes to each object that it visits. From now on it passes by those of the build.
+        gc.collect()
+        gc.freeze()
     return app
+
+
+def _warm_up(targets: list[str], failure: str) -> None:
+    # Not at the top, because other components would carry the locks and caches in memory for nothing.
+    from .warm_up import Failure, warm_up
+
+    try:
+        with _noting_host_calls(), _refusing_bind():
+            warm_up(sys.modules["app"], targets, PROJECT)
+    except Failure as why:
+        with open(failure, "w", encoding="utf-8", errors="backslashreplace") as file:
+            file.write(str(why))
+        raise RuntimeError("the warm-up has failed") from None
 
 
 @contextmanager
