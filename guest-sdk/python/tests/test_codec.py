@@ -42,6 +42,14 @@ def test_update_knows_the_copy_of_an_item_with_a_default():
     assert data == encode([row | {"note": ""} for row in rows[::-1]])
 
 
+@pytest.mark.parametrize("later", ["ff", "81 ff", "c6 ff", "82 ff 01", "9f d9d9f7 ff"])
+def test_update_of_a_value_with_a_stray_break_is_a_get_and_a_set(later):
+    """cbor2 takes the break for an item, so `get` reads such a value."""
+    row = {"id": 1, "day": date(2026, 1, 2), "note": ""}
+    data = encode(row | {"later": None})[:-1] + bytes.fromhex(later)
+    assert updated(data, lambda old: replace(old, id=2), Row) == encode(row | {"id": 2})
+
+
 @pytest.mark.parametrize("form", [encode, encode_exact])
 @pytest.mark.parametrize("wanted", [Any, tuple[list[Row], dict[str, int]]])
 def test_update_takes_linear_time(form, wanted):

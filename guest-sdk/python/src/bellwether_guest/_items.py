@@ -48,7 +48,7 @@ def major_of(item: bytes) -> int:
 
 
 def parse(data: bytes, start: int) -> bytes:
-    """The well-formed item that begins at `start`. Raises `ValueError` if it is nested too deeply."""
+    """The item at `start`, which has been decoded before. Raises `ValueError` if it is nested too deeply, or has a stray break."""
     (item,), _ = _parse(data, start, 1, 0)
     return item
 
@@ -98,7 +98,10 @@ def _parse(data: bytes, at: int, count: int | None, depth: int) -> tuple[list[by
         if size := _SIZES[first]:
             items.append(data[at : (at := at + size)])
             continue
-        if first == BREAK and count is None:
+        if first == BREAK:
+            # cbor2 takes such a break for an item.
+            if count is not None:
+                raise ValueError("it has a break that ends nothing")
             return items, at + 1
         start, major, small = at, first >> 5, first & 31
         at += 1 if small < 24 else _head_size(small)
