@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import random
 import re
 import shutil
 import socket
@@ -98,9 +99,9 @@ def create_project(folder, contract):
     (folder / "wit/program.wit").write_text(read(ROOT / "cli/templates/wit/guest/program.wit").partition(";")[2])
 
 
-def build(folder):
+def build(folder, *options):
     """The SDK has to be installed, as in a project."""
-    command = [sys.executable, "-I", "-m", "bellwether_guest.build", "--world", "tests", "--output", "tests.wasm"]
+    command = [sys.executable, "-I", "-m", "bellwether_guest.build", "--world", "tests", "--output", "tests.wasm", *options]
     return subprocess.run(command, cwd=folder, stderr=subprocess.PIPE, text=True, check=False)
 
 
@@ -304,7 +305,7 @@ def test_overlapping_batches_compute_each_key_once(component, redis):
 
 
 @contextmanager
-def serving(component, redis, *options):
+def serving(component, redis, *options, reuse=1000):
     port = free_port()
 
     def send(method, target, headers=(), body=None):
@@ -319,7 +320,7 @@ def serving(component, redis, *options):
         finally:
             connection.close()
 
-    command = [BELLWETHER, "serve", component, "--store", redis.url, "--listen", f"127.0.0.1:{port}", "--reuse", "1000", *options]
+    command = [BELLWETHER, "serve", component, "--store", redis.url, "--listen", f"127.0.0.1:{port}", "--reuse", str(reuse), *options]
     with subprocess.Popen(command, env={**os.environ, "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"}) as server:
         try:
             wait_until(lambda: server.poll() is not None or is_listening(port))
@@ -479,6 +480,41 @@ def test_instances_have_their_own_random_numbers(new_component, redis):
 def test_reference_lists_the_tested_differences_from_cpython():
     section = (SDK / "../../docs/reference/python.md").read_text("utf-8").partition("### Differences from CPython")[2].partition("\n#")[0]
     assert re.findall(r"(?m)^\| (.*?) \|", section)[2:] == [*library.AT_THE_START, *library.DIFFERENT]
+
+
+@pytest.fixture(scope="module")
+def warmed_component(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("warmed")
+    create_project(folder, "1.2.0")
+    shutil.copy(GUEST.with_name("warmed") / "app.py", folder)
+    world = folder / "wit/world.wit"
+    world.write_text(re.sub(r".*wasi:cli.*\n", "", world.read_text()))
+    built = build(folder, "--warm-up", "app:prepare", "/state", "/random", "--warm-up", "app:finish")
+    assert built.returncode == 0, built.stderr
+    return folder / "tests.wasm"
+
+
+def test_warm_up_leaves_nothing_to_instances(warmed_component, redis, upstream, tmp_path, capfd):
+    (tmp_path / "file").write_text("granted")
+    options = ["--config-value", "CURRENCY=NOK", "--env", f"UPSTREAM={upstream}", "--allow", upstream, "--dir", f"{tmp_path}::/data"]
+    with serving(warmed_component, redis, *options, reuse=1) as send:
+        same = {"computed": "NOK", "import": "NOK", "answer": "sent", "variable": None, "secret": None, "seeded": random.Random(1).random()}
+        for count in (1, 2):
+            assert json.loads(send("GET", "/state")[1]) == same | {"count": count, "remaining": 10 - count}
+        assert send("GET", "/started")[1] == b"NOK"
+        assert [fact for fact, holds in json.loads(send("GET", "/system")[1]).items() if not holds] == []
+        numbers = [number for _ in range(3) for number in json.loads(send("GET", "/random")[1])]
+        assert len(set(numbers)) == len(numbers)
+    printed = "".join(capfd.readouterr())
+    assert "state" in printed and "while the component was built" not in printed
+
+
+def test_warm_up_that_fails_says_where_and_keeps_the_last_component(warmed_component, tmp_path):
+    shutil.copytree(warmed_component.parent, tmp_path, dirs_exist_ok=True)
+    built = build(tmp_path, "--warm-up", "app:unanswered")
+    assert built.returncode == 1 and 'File "app.py"' in built.stderr and "_snapshot" not in built.stderr, built.stderr
+    assert built.stderr.splitlines()[-1].startswith("the warm-up `app:unanswered` has failed: the import `get` has no answer: call `testing.")
+    assert (tmp_path / "tests.wasm").read_bytes() == warmed_component.read_bytes()
 
 
 PLUGIN = """

@@ -43,7 +43,7 @@ class Leftovers:
         self._modules = self._own_modules()
         self._variables = list(self._walk())
         self._memos = {memo: memo.cache_info() for memo in self._own_memos()}
-        self._files = _open_files()
+        self._files, self._guards = _open_files(), set(_all(locks.Guard))
         self._environment, self._kept, self._folder = dict(os.environ), set(environment._kept), os.getcwd()
         self._generators = [(generator, random.Random.getstate(generator)) for generator in _all(random.Random)]
         flask = getattr(sys.modules.get("flask"), "Flask", ())
@@ -91,7 +91,7 @@ class Leftovers:
     def _problems(self) -> Iterator[str]:
         for name in sorted(self._own_modules().keys() - self._modules.keys()):
             yield f"has imported `{name}`, whose top would no longer run in each instance: import it at the top of app.py, or leave this call out"
-        for guard in _all(locks.Guard):
+        for guard in set(_all(locks.Guard)) - self._guards:
             if not guard._is_given_up:
                 yield f"has kept a guard of the lock {min(guard._hold.names)!r}, which no instance would hold: release it"
         for file in _open_files() - self._files:
