@@ -19,6 +19,8 @@ import cbor2
 from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS
 from ._items import ARRAY, BREAK, BYTES, MAP, NEGATIVE, NO_LENGTH, SET_TAG, TAG, TEXT, UNSIGNED
 
+# By the first byte: the length of a text of 1 to 23 bytes, and otherwise 0. A look-up costs less than two comparisons and a subtraction.
+_SHORT_TEXTS = [first - 0x60 if 0x60 <= first < 0x78 else 0 for first in range(256)]
 _CONSTANTS = (False, True, None)
 # By their first byte: the function that reads the rest, and its size.
 _FLOATS = {first: (struct.Struct(form).unpack, struct.calcsize(form)) for first, form in ((0xF9, ">e"), (0xFA, ">f"), (0xFB, ">d"))}
@@ -65,9 +67,8 @@ class _Decoder:
         string, length = b"", 0
         for _ in range(sys.maxsize if count is None else count):
             first = ord(file.read(1))
-            # A text of under 24 bytes.
-            if 0x60 <= first < 0x78:
-                string = file.read(length := first - 0x60)
+            if size := _SHORT_TEXTS[first]:
+                string = file.read(length := size)
                 items.append(string.decode())
                 continue
             if first < 24:
