@@ -10,7 +10,7 @@ from bellwether_guest._memory import store
 from bellwether_guest._snapshot.warm_up import Failure, warm_up
 
 APP = """
-import contextlib, dataclasses, enum, functools, socket, sys, types
+import contextlib, dataclasses, enum, functools, random, socket, sys, types
 from flask import Flask, request
 from bellwether_guest import *
 from bellwether_guest import http, testing, wsgi
@@ -56,6 +56,8 @@ def test_warm_up_has_misses_and_hits_and_leaves_no_entry(run, monkeypatch, capsy
         ("cache.update('a', lambda row: row, ROW, type=Row)", "@dataclasses.dataclass\nclass Row: a: int\nROW = Row(1)"),
         ("double(1)", "@cache.cached()\ndef double(a: int) -> int: return 2 * a"),
         ("own.test_client().get('/')", "class Own(Flask): pass\nown = Own('own')"),
+        ("pass", "class Dice(random.Random):\n    def __init__(self): pass\ndice = Dice()"),
+        ("upper('a')", "upper = functools.cache(str.upper)"),
         ("one(1)", "one = functools.cache(lambda a: a); one(1)"),
     ],
 )

@@ -45,7 +45,8 @@ class Leftovers:
         self._memos = {memo: memo.cache_info() for memo in self._own_memos()}
         self._files, self._guards = _open_files(), set(_all(locks.Guard))
         self._environment, self._kept, self._folder = dict(os.environ), set(environment._kept), os.getcwd()
-        self._generators = [(generator, random.Random.getstate(generator)) for generator in _all(random.Random)]
+        # A subclass that skips `Random.__init__` has its state elsewhere.
+        self._generators = [(generator, random.Random.getstate(generator)) for generator in _all(random.Random) if hasattr(generator, "gauss_next")]
         flask = getattr(sys.modules.get("flask"), "Flask", ())
         self._flasks = [(app, dict(app.config), getattr(app, "_got_first_request", False)) for app in _all(flask)]
 
