@@ -52,6 +52,8 @@ struct BenchHandler {
     /// The file of a new handler that it replaces.
     file: &'static str,
     check: &'static str,
+    /// The benchmark's guests that use the SDK. They are checked in the same place.
+    with_sdk: [&'static str; 2],
 }
 
 pub(crate) const RUST: Language = Language {
@@ -80,10 +82,11 @@ pub(crate) const PYTHON: Language = Language {
     build: "sh build.sh",
     bench_handler: Some(BenchHandler {
         source: include_str!("../../tests/bench/handlers/read.py"),
+        with_sdk: [include_str!("../../tests/bench/handlers/tickets.py"), include_str!("../../tests/bench/handlers/values.py")],
         file: "app.py",
         check: ".venv/bin/ruff check app.py
             .venv/bin/ruff format --check app.py
-            .venv/bin/componentize-py --wit-path wit --world handler bindings build/types
+            [ -d build/types ] || .venv/bin/componentize-py --wit-path wit --world handler bindings build/types
             MYPYPATH=build/types .venv/bin/mypy --strict app.py",
     }),
 };
@@ -98,6 +101,7 @@ pub(crate) const TYPESCRIPT: Language = Language {
     build: "npm run build",
     bench_handler: Some(BenchHandler {
         source: include_str!("../../tests/bench/handlers/read.ts"),
+        with_sdk: [include_str!("../../tests/bench/handlers/tickets.ts"), include_str!("../../tests/bench/handlers/values.ts")],
         file: "src/component.ts",
         check: "npm run types",
     }),
@@ -198,10 +202,12 @@ impl Language {
                 sh(steps, self.test)?;
             }
             self.build_and_check(steps, program, "http")?;
-            let Some(BenchHandler { source, file, check }) = &self.bench_handler else { return Ok(()) };
+            let Some(BenchHandler { source, file, check, with_sdk }) = &self.bench_handler else { return Ok(()) };
             let _there = shell.push_dir(self.project(steps, "http"));
-            shell.write_file(file, source)?;
-            sh(steps, check)
+            with_sdk.iter().chain([source]).try_for_each(|source| {
+                shell.write_file(file, source)?;
+                sh(steps, check)
+            })
         });
         checked.map(drop)
     }

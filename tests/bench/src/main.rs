@@ -26,6 +26,8 @@ mod processes;
 mod report;
 mod route;
 #[cfg(feature = "components")]
+mod sdk;
+#[cfg(feature = "components")]
 mod stage;
 #[cfg(feature = "components")]
 mod start;
@@ -53,10 +55,18 @@ struct Args {
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     stage: Option<std::path::PathBuf>,
-    /// The program of `peers/extism`, for comparison with stages.
+    /// The program of `peers/extism`, for comparison with stages. Its program `tickets` has to be beside it.
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     extism: Option<std::path::PathBuf>,
+    /// The plugin of `peers/extism`.
+    #[cfg(feature = "components")]
+    #[arg(long, value_name = "FILE")]
+    extism_plugin: Option<std::path::PathBuf>,
+    /// The folder of the guests that use the SDKs for Python and TypeScript.
+    #[cfg(feature = "components")]
+    #[arg(long, value_name = "DIR")]
+    sdk_guests: Option<std::path::PathBuf>,
     /// The component `bench-guest`. The other components that `cargo xtask bench` builds have to be beside it.
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
@@ -152,6 +162,12 @@ enum What {
     /// The cost of loading components that contain an interpreter.
     #[cfg(feature = "components")]
     Load,
+    /// The cost of the SDKs for Python and TypeScript.
+    #[cfg(feature = "components")]
+    Sdk,
+    /// The README's plugin compared with the same for Extism.
+    #[cfg(feature = "components")]
+    Extism,
     /// The cost of locks compared with SET NX and BLPOP, and with other libraries.
     Lock,
 }
@@ -248,6 +264,22 @@ async fn measure(args: Args) -> anyhow::Result<()> {
     if wanted(What::Load) {
         let folder = anyhow::Context::context(args.languages.as_deref(), "the components are missing: give --languages")?;
         interpreters::run(folder, rounds, &mut report).await?;
+    }
+    #[cfg(feature = "components")]
+    if wanted(What::Sdk) {
+        let (Some(bellwether), Some(guests)) = (&args.http_parts.bellwether, &args.sdk_guests) else {
+            anyhow::bail!("the program or the guests are missing: give --bellwether and --sdk-guests");
+        };
+        let serializer = &plugins::readme::serializer(component(args.guest.as_deref())?);
+        sdk::Bench { url: &server.url(), bellwether, guests, serializer, rounds }.run(&mut report).await?;
+    }
+    #[cfg(feature = "components")]
+    if wanted(What::Extism) {
+        let (Some(program), Some(theirs)) = (&args.extism, &args.extism_plugin) else {
+            anyhow::bail!("Extism is missing: give --extism and --extism-plugin");
+        };
+        let ours = component(args.guest.as_deref())?.with_file_name("example_tickets.wasm");
+        plugins::extism::run(&ours, &program.with_file_name("tickets"), theirs, rounds, &mut report).await?;
     }
     if wanted(What::Herd) {
         herd::run(&server, args.rounds.map_or(30, usize::from), &mut report).await?;

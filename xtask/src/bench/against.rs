@@ -17,6 +17,10 @@ pub(super) fn run(steps: &Steps, options: &Options, commit: &str) -> Result<()> 
         steps.skip("the group load", "components in Python and TypeScript are not built for other commits");
         groups.retain(|what| *what != What::Load);
     }
+    if groups.iter().any(|what| what.is_comparison()) {
+        steps.skip("the groups sdk and extism", "they are built only for the work tree");
+        groups.retain(|what| !what.is_comparison());
+    }
     if groups.contains(&What::Overload) {
         steps.skip("the group overload", "its goals judge it, and five turns would take half an hour");
         groups.retain(|what| *what != What::Overload);

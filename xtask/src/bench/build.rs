@@ -7,13 +7,15 @@ use clap::ValueEnum as _;
 use xshell::{Cmd, cmd};
 
 use super::commit::Commit;
-use super::{Options, What};
+use super::{Options, What, guests};
 use crate::steps::Steps;
-use crate::{components, system_packages, templates};
+use crate::{components, system_packages, templates, toolchain};
 
 /// The library is measured as a user's service builds it, and the program as `cargo install` does. See the workspace's `Cargo.toml`.
 const LIBRARY_PROFILE: &str = "service";
 const PROGRAM_PROFILE: &str = "release";
+
+const EXTISM_MANIFEST: &str = "tests/bench/peers/extism/Cargo.toml";
 
 /// Builds the bench of a commit or of the work tree, and returns the command that measures. The references have the same profile and
 /// allocator as what they are compared with.
@@ -34,7 +36,7 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], comm
         .map_or_else(|| cmd!(shell, "cargo build"), |commit| commit.cargo_build(shell))
         .args(["--profile", profile, "--package=bellwether-bench", "--features=bellwether-bench/peers"])
         // The program is built together with the bench. On its own, it would give the library other features, and compile it again.
-        .args((http || load).then_some("--package=bellwether-cli"))
+        .args((http || load || what.iter().any(|what| what.is_comparison())).then_some("--package=bellwether-cli"))
         .args(http.then_some("--features=bellwether-bench/program-allocator"))
         .args((!components).then_some("--no-default-features"));
     let note = if components { " (the first time this compiles wasmtime, optimised)" } else { "" };
@@ -44,14 +46,20 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], comm
     let mut command = shell.cmd(programs.join("bellwether-bench"));
     if components {
         let stage = match commit {
-            Some(commit) => commit.build_components(steps, options.components())?.join("bench_stage.wasm"),
-            None => components::build(steps, options.components())?.of("bench-stage"),
+            Some(commit) => commit.build_components(steps, options.components(what))?.join("bench_stage.wasm"),
+            None => components::build(steps, options.components(what))?.of("bench-stage"),
         };
         command = command.arg("--stage").arg(&stage).arg("--guest").arg(stage.with_file_name("bench_guest.wasm"));
-        if what.contains(&What::Stage) && options.wants("stage-extism") {
+        if what.contains(&What::Extism) {
+            command = command.arg("--extism-plugin").arg(extism_plugin(steps)?);
+        }
+        if what.contains(&What::Extism) || what.contains(&What::Stage) && options.wants("stage-extism") {
             command = command.arg("--extism").arg(extism(steps)?);
         }
         let program = programs.join("bellwether");
+        if what.contains(&What::Sdk) {
+            command = command.arg("--sdk-guests").arg(guests::build(steps, &program)?).arg("--bellwether").arg(&program);
+        }
         if load {
             command = command.arg("--languages").arg(templates::bench_components(steps, &program)?);
         }
@@ -94,8 +102,19 @@ fn wasmtime(steps: &Steps) -> Result<PathBuf> {
 fn extism(steps: &Steps) -> Result<PathBuf> {
     let target = steps.target().join("peers").join("extism");
     let shell = steps.shell();
-    let build =
-        cmd!(shell, "cargo build --release --locked --target-dir {target} --manifest-path tests/bench/peers/extism/Cargo.toml");
+    let build = cmd!(shell, "cargo build --release --locked --target-dir {target} --manifest-path {EXTISM_MANIFEST}");
     steps.step("building Extism, for comparison (the first time this compiles its wasmtime)", || Ok(build.run()?))?;
     Ok(target.join("release").join("bench-extism"))
+}
+
+/// The README's plugin for Extism. It is a core module without WASI, which spares each instance the linking of that.
+fn extism_plugin(steps: &Steps) -> Result<PathBuf> {
+    const WASM: &str = "wasm32-unknown-unknown";
+    let target = steps.target().join("peers").join("extism");
+    toolchain::ensure_target(steps, WASM)?;
+    let build =
+        cmd!(steps.shell(), "cargo build --profile plugin --locked --target-dir {target} --manifest-path {EXTISM_MANIFEST}")
+            .args(["--package", "extism-tickets", "--target", WASM]);
+    steps.step("building the plugin for Extism", || Ok(build.run()?))?;
+    Ok(target.join(WASM).join("plugin").join("extism_tickets.wasm"))
 }

@@ -6,6 +6,7 @@ mod build;
 mod commit;
 mod comparison;
 mod figure;
+mod guests;
 mod readme;
 mod selection;
 mod verdict;
@@ -20,7 +21,7 @@ use crate::steps::{self, Steps};
 /// The variable that names a file, to which all processes of the bench add their figures.
 const RECORD: &str = "BELLWETHER_BENCH_RECORD";
 
-/// Measures the README's figures, and fails if round trips, allocations or stored bytes have risen beyond their bounds.
+/// Measures the README's everyday figures, and fails if round trips, allocations or stored bytes have risen beyond their bounds.
 ///
 /// Builds optimised first, and prints each figure beside its raw reference of the same run. Machines are noisy: compare the ratios,
 /// and not the absolute values of two runs. Times fail a run only with --against. Open goals never do.
@@ -31,6 +32,9 @@ pub(crate) struct Options {
     /// Measures all groups. The first time this builds wasmtime four times.
     #[arg(long, conflicts_with_all = ["what", "cases"])]
     all: bool,
+    /// Measures the default cases and the groups sdk and extism, with one build. These have all figures of the README.
+    #[arg(long, conflicts_with_all = ["what", "cases", "all"])]
+    readme: bool,
     /// Prints the figures of this case only, or of all that begin so if it ends in `*`. Can be repeated.
     #[arg(long = "case", value_name = "NAME")]
     cases: Vec<String>,
@@ -68,6 +72,10 @@ enum What {
     Http,
     /// What it costs to load a component in Python or TypeScript. The first time this builds three in each language.
     Load,
+    /// What the SDKs for Python and TypeScript cost, beside those of the last release. The first time this builds seven guests.
+    Sdk,
+    /// What the README's plugin costs beside the same with Extism and redis-rs. The first time this builds Extism.
+    Extism,
     /// What a lock costs beside a bare SET NX, a hand-off beside a BLPOP, and both beside other libraries.
     Lock,
 }

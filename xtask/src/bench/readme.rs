@@ -1,8 +1,17 @@
 //! The cases that the README quotes.
 
 /// Its table of figures: how each row begins, and the case of each cell.
-const TABLE: [(&str, [Option<&str>; 3]); 5] = [
+const TABLE: [(&str, [Option<&str>; 3]); 11] = [
     ("the plugin", [Some("plugin-readme-whole"), Some("plugin-readme-whole-64"), Some("plugin-readme-whole-network")]),
+    ("the plugin in Python", [Some("sdk-python-plugin"), Some("sdk-python-plugin-64"), Some("sdk-python-plugin-network")]),
+    (
+        "the plugin in TypeScript",
+        [Some("sdk-typescript-plugin"), Some("sdk-typescript-plugin-64"), Some("sdk-typescript-plugin-network")],
+    ),
+    ("the plugin with new instances", [Some("extism-new"), Some("extism-new-64"), Some("extism-new-network")]),
+    ("the same when all callers want one show", [None, Some("extism-new-one-show"), None]),
+    ("the plugin with reuse", [Some("extism-pool"), Some("extism-pool-64"), Some("extism-pool-network")]),
+    ("the same when all callers want one show", [None, Some("extism-pool-one-show"), None]),
     ("acquire and release", [Some("lock-acquire-release"), Some("lock-tasks-64"), Some("lock-acquire-release-network")]),
     ("a cache hit", [Some("cache-compute-hit"), Some("cache-compute-hit-64-keys"), Some("cache-compute-hit-network")]),
     ("the same when all callers want one key", [None, Some("cache-compute-hit-64"), None]),
@@ -25,7 +34,7 @@ mod tests {
     use crate::steps::Steps;
 
     #[test]
-    fn readme_has_a_figure_for_each_default_case_and_no_other() -> anyhow::Result<()> {
+    fn readme_has_a_figure_for_each_quoted_case_and_no_other() -> anyhow::Result<()> {
         const REMEDY: &str = "change the README's figures and TABLE together";
         let readme = Steps::new()?.shell().read_file("README.md")?;
         let section = readme.lines().skip_while(|line| *line != "## Figures").skip(1).take_while(|line| !line.starts_with("## "));

@@ -16,8 +16,15 @@ pub(super) fn by_build(groups: Vec<What>) -> impl Iterator<Item = Vec<What>> {
     [library, program].into_iter().filter(|what| !what.is_empty())
 }
 
+impl What {
+    /// Whether it compares with the released SDKs or with Extism. These groups take too long to build for the default run.
+    pub(super) fn is_comparison(self) -> bool {
+        matches!(self, Self::Sdk | Self::Extism)
+    }
+}
+
 impl Options {
-    /// Whether nothing is selected, so that the run has the README's cases.
+    /// Whether no group or case is named, so that the run has cases of the README.
     pub(super) fn is_default(&self) -> bool {
         !self.all && self.what.is_empty() && self.cases.is_empty()
     }
@@ -28,7 +35,8 @@ impl Options {
             return self.cases.clone();
         }
         let counts = bounds::everyday().filter(|_| self.against.is_none()).map(|bound| bound.case);
-        readme::cases().map(str::to_owned).chain(counts).collect()
+        let comparisons = ["sdk-*", "extism-*"].into_iter().filter(|_| self.readme);
+        everyday_cases().chain(comparisons).map(str::to_owned).chain(counts).collect()
     }
 
     pub(super) fn wants(&self, case: &str) -> bool {
@@ -46,8 +54,8 @@ impl Options {
         }
     }
 
-    pub(super) fn components(&self) -> &'static [&'static str] {
-        if self.is_default() { &readme::COMPONENTS } else { &components::BENCH }
+    pub(super) fn components(&self, groups: &[What]) -> &'static [&'static str] {
+        if self.is_default() || groups.iter().all(|what| what.is_comparison()) { &readme::COMPONENTS } else { &components::BENCH }
     }
 
     /// What to measure: everything, or what is named, or else what the cases are of.
@@ -73,10 +81,16 @@ impl Options {
         let groups = self.groups()?;
         let [partly, wholly] = [true, false].map(|has_run| {
             let some = What::value_variants().iter().filter(|what| groups.contains(what) == has_run);
+            let some = some.filter(|what| !(has_run && what.is_comparison()));
             some.filter_map(What::to_possible_value).map(|name| name.get_name().to_owned()).collect::<Vec<_>>().join(", ")
         });
-        Ok(format!("left out: the groups {wholly}, and the other cases of {partly}. Name a group, or give --all."))
+        Ok(format!("left out: the groups {wholly}, and the other cases of {partly}. Name a group, or give --readme or --all."))
     }
+}
+
+/// The README's cases that the default run has.
+fn everyday_cases() -> impl Iterator<Item = &'static str> {
+    readme::cases().filter(|case| !group_of(case).is_ok_and(What::is_comparison))
 }
 
 fn group_of(case: &str) -> Result<What> {
@@ -112,11 +126,22 @@ mod tests {
         let default = options("--json --rounds 1")?;
         assert!(by_build(default.groups()?).eq([[What::Cache, What::Guest, What::Lock]]));
         assert!(
-            default.left_out()?.contains("stage, herd, tenants, overload, http, load, and the other cases of cache, guest, lock")
+            default
+                .left_out()?
+                .contains("stage, herd, tenants, overload, http, load, sdk, extism, and the other cases of cache, guest, lock")
         );
-        assert!(readme::cases().eq(default.expected()?.1) && !default.wants("cache-hit"));
+        assert!(everyday_cases().eq(default.expected()?.1) && !default.wants("cache-hit"));
         assert!(bounds::everyday().map(|bound| bound.case).eq(bounded("")?));
-        assert!(readme::cases().eq(options("--against main")?.selected_cases()));
+        assert!(everyday_cases().eq(options("--against main")?.selected_cases()));
+        Ok(())
+    }
+
+    #[test]
+    fn selection_of_the_readme_has_its_whole_table_in_one_build() -> Result<()> {
+        let whole = options("--readme")?;
+        assert!(by_build(whole.groups()?).eq([[What::Cache, What::Guest, What::Sdk, What::Extism, What::Lock]]));
+        assert!(readme::cases().eq(whole.expected()?.1) && whole.wants("sdk-python-get") && !whole.wants("cache-hit"));
+        assert_eq!(bounded("--readme")?, bounded("")?);
         Ok(())
     }
 

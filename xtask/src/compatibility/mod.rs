@@ -18,7 +18,7 @@ mod types;
 mod typescript;
 
 /// The commits of the releases, the newest first.
-const RELEASES: [&str; 6] = ["5f191d24", "9bb1756e", "4282f13", "6000e5e", "85c1061", "d172a53"];
+pub(crate) const RELEASES: [&str; 6] = ["5f191d24", "9bb1756e", "4282f13", "6000e5e", "85c1061", "d172a53"];
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps) -> Result<()> {
@@ -37,7 +37,7 @@ pub(crate) fn applications(steps: &Steps) -> Result<()> {
 }
 
 /// Whether the checkout has the releases. If not, the step with this title is skipped.
-fn has_history(steps: &Steps, title: &str) -> bool {
+pub(crate) fn has_history(steps: &Steps, title: &str) -> bool {
     let Some(missing) = RELEASES.iter().find(|commit| !steps.works("git", &["cat-file", "-e", commit])) else { return true };
     steps.skip(title, &format!("this checkout lacks the commit {missing}: run `git fetch --unshallow`"));
     false

@@ -52,7 +52,7 @@ pub(super) async fn send(address: SocketAddr, path: &str, expected: &str) -> any
     Ok(seen)
 }
 
-async fn ask(address: SocketAddr, path: &str) -> anyhow::Result<String> {
+pub(super) async fn ask(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     let (mut stream, mut answer) = (TcpStream::connect(address).await?, String::new());
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes()).await?;
     stream.read_to_string(&mut answer).await?;

@@ -14,26 +14,26 @@ use crate::report::Report;
 pub(crate) mod bare_host;
 mod load;
 pub(crate) mod native;
-mod server;
+pub(crate) mod server;
 
 /// The entry that handlers read.
-const CACHE: &str = "pages";
-const KEY: &str = "home";
-const TEXT: &str = "a page that is in the cache";
-const READ: &str = "/read/home";
+pub(crate) const CACHE: &str = "pages";
+pub(crate) const KEY: &str = "home";
+pub(crate) const TEXT: &str = "a page that is in the cache";
+pub(crate) const READ: &str = "/read/home";
 
 /// How many requests an instance serves. That is the default of `wasmtime serve` for WASI 0.3.
 const REUSE: u32 = 128;
 
 /// The reuse that the templates show.
-const TEMPLATE_REUSE: u32 = 1000;
+pub(crate) const TEMPLATE_REUSE: u32 = 1000;
 
 /// The programs and components.
 #[derive(Debug, Args)]
 pub(crate) struct Parts {
     /// The program `bellwether`.
     #[arg(long, value_name = "FILE")]
-    bellwether: Option<PathBuf>,
+    pub(crate) bellwether: Option<PathBuf>,
     /// The program `wasmtime`, for comparison.
     #[arg(long, value_name = "FILE")]
     wasmtime: Option<PathBuf>,

@@ -13,13 +13,13 @@ use super::load::{self, Seen};
 use crate::measure::Figure;
 
 /// A server, which ends when this is dropped.
-pub(super) struct Server {
-    _process: Child,
+pub(crate) struct Server {
+    process: Child,
     address: SocketAddr,
 }
 
 impl Server {
-    pub(super) async fn start(mut command: Command) -> anyhow::Result<Self> {
+    pub(crate) async fn start(mut command: Command) -> anyhow::Result<Self> {
         let started = command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn();
         let mut process = started.with_context(|| format!("cannot start {command:?}"))?;
         let mut lines = BufReader::new(process.stderr.take().context("a server has no standard error")?).lines();
@@ -32,10 +32,22 @@ impl Server {
             }
             anyhow::bail!("{command:?} ended")
         };
-        let address = timeout(Duration::from_mins(2), address).await.context("a server does not listen")??;
+        let address = timeout(Duration::from_mins(5), address).await.context("a server does not listen")??;
         // Nobody needs the rest, but the server must be able to write it.
         tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-        Ok(Self { _process: process, address })
+        Ok(Self { process, address })
+    }
+
+    /// Returns the whole response to one request.
+    pub(crate) async fn ask(&self, path: &str) -> anyhow::Result<String> {
+        load::ask(self.address, path).await
+    }
+
+    /// The processor time so far, in steps of 10 ms. Only Linux tells it.
+    pub(crate) fn processor_time(&self) -> Option<Duration> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id()?)).ok()?;
+        let ticks = stat.rsplit(')').next()?.split_whitespace().skip(11).take(2);
+        ticks.map(|ticks| Some(Duration::from_millis(10) * ticks.parse().ok()?)).sum()
     }
 }
 

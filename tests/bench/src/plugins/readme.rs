@@ -1,9 +1,10 @@
-//! `plugin-readme*`: the README's plugin and service, compared with the same six calls of the store natively.
+//! `plugin-readme*`: the README's plugin and service, compared with the same calls of the store natively.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use bellwether_tests::Server;
+use tokio::process::Command;
 
 use crate::cost::Cost;
 use crate::counted;
@@ -32,12 +33,8 @@ pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Re
     let rounds = rounds * 3;
     for (case, callers, reuse) in CASES {
         let service = |route: &Route| {
-            let mut command = counted::program("readme-service")?;
-            command.arg(&route.url).arg(plugin);
-            command.args([format!("--callers={callers}"), format!("--reuse={reuse}"), format!("--rounds={rounds}")]);
-            if case.contains("-whole") {
-                command.arg("--serializer").arg(plugin.with_file_name("example_rmp.wasm"));
-            }
+            let mut command = service(route, plugin, case.contains("-whole").then(|| serializer(plugin)).as_deref(), reuse)?;
+            command.args([format!("--callers={callers}"), format!("--rounds={rounds}")]);
             anyhow::Ok(command)
         };
         let mut timed = vec![("plugin", case.to_owned()), ("floor", format!("{case}-floor"))];
@@ -60,4 +57,36 @@ pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Re
         }
     }
     Ok(())
+}
+
+/// Measures the plugin in another language, as the `whole` cases do. The figure is the time from one sale to the next.
+pub(crate) async fn time(
+    case: &str,
+    url: &str,
+    plugin: &Path,
+    serializer: &Path,
+    callers: usize,
+    rounds: usize,
+) -> Result<Figure> {
+    let (route, rounds) = (Route::of(case, url).await?, rounds * 2);
+    let mut command = service(&route, plugin, Some(serializer), 1)?;
+    command.args(["plugin", "native", &format!("--callers={callers}"), &format!("--rounds={rounds}")]);
+    let [(rate, cost), (native_rate, native_cost)]: [(f64, Cost); 2] = counted::output(&mut command).await?;
+    let figure = Figure::new(case, "µs", (1e6 / rate, 1e6 / native_rate), rounds).costs([cost, native_cost], &route);
+    Ok(figure.against(AGAINST).goal("none"))
+}
+
+/// The command that starts the README's service.
+pub(super) fn service(route: &Route, plugin: &Path, serializer: Option<&Path>, reuse: u32) -> Result<Command> {
+    let mut command = counted::program("readme-service")?;
+    command.arg(&route.url).arg(plugin).arg(format!("--reuse={reuse}"));
+    if let Some(serializer) = serializer {
+        command.arg("--serializer").arg(serializer);
+    }
+    Ok(command)
+}
+
+/// The README's serializer, which is beside the other components in Rust.
+pub(crate) fn serializer(beside: &Path) -> PathBuf {
+    beside.with_file_name("example_rmp.wasm")
 }

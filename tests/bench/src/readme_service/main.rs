@@ -1,8 +1,8 @@
-//! The README's service, for the cases `plugin-readme*`. It is a program of its own, so that it has `#[tokio::main]` and the system's
+//! The README's service, for all cases with its plugin. It is a program of its own, so that it has `#[tokio::main]` and the system's
 //! allocator, as a user's service does.
 //!
 //! It prints a list in JSON. For each side, that has the calls per second, and the [cost] of one call. With `--count`, it
-//! has the [counts] of each batch instead.
+//! has the [counts] of each batch instead. With `--turns`, it sells tickets in [turns](turn).
 
 mod bare_host;
 #[path = "../cost.rs"]
@@ -11,12 +11,13 @@ mod cost;
 mod counter;
 #[path = "../counts.rs"]
 mod counts;
+mod turn;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use bellwether::guest::Grant;
 use bellwether::runtime::{CallLimits, GuestPolicy, Plugin, Runtime, StageOptions, TenantQuotas};
 use bellwether::{Cache, Locks};
@@ -27,6 +28,7 @@ use self::bare_host::BareHost;
 use self::cost::{Cost, Meter};
 use self::counter::{BATCH_CALLS, BATCHES, Counter};
 use self::counts::Counts;
+use self::turn::Turn;
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -47,14 +49,14 @@ const BASE_PRICE: u32 = 40;
 #[derive(Parser)]
 struct Args {
     store: String,
-    /// The component `example-tickets`.
+    /// The component `example-tickets`, or the same in another language.
     plugin: PathBuf,
     sides: Vec<Side>,
-    #[arg(long)]
+    #[arg(long, default_value_t = 1)]
     callers: usize,
     #[arg(long)]
     reuse: u32,
-    #[arg(long)]
+    #[arg(long, default_value_t = 1)]
     rounds: usize,
     /// The component `example-rmp`. With it, the tenant is exactly that of the README.
     #[arg(long)]
@@ -62,9 +64,12 @@ struct Args {
     /// Counts instead of measuring times. The server has to be empty.
     #[arg(long)]
     count: bool,
+    /// Calls the plugin as the input says.
+    #[arg(long, conflicts_with_all = ["sides", "callers", "rounds", "count"])]
+    turns: bool,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Side {
     Plugin,
     Floor,
@@ -80,7 +85,8 @@ enum Length {
 
 struct Service {
     plugin: Plugin<wit::Shop>,
-    floor: BareHost,
+    /// Only if that side is measured, because it can run only the plugin in Rust.
+    floor: Option<BareHost>,
     native: Arc<Native>,
 }
 
@@ -106,15 +112,37 @@ async fn main() -> Result<()> {
     };
     let open = |name| runtime.caches().cache(name).open();
     let native = Arc::new(Native { locks: runtime.locks(), prices: open("prices")?, sales: open("sales")? });
-    let floor = BareHost::new(&args.plugin, &native, args.reuse).map_err(|why| anyhow!("{why:#}"))?;
+    let floor = args.sides.contains(&Side::Floor).then(|| BareHost::new(&args.plugin, &native, args.reuse));
+    let floor = floor.transpose().map_err(|why| anyhow!("{why:#}"))?;
     let service = Arc::new(Service { plugin: tenant.load_plugin(&args.plugin).await?, floor, native });
 
+    if args.turns {
+        return take_turns(&service).await;
+    }
     let figures = if args.count {
         serde_json::to_string(&count(&service, &args).await?)
     } else {
         serde_json::to_string(&time(&service, &args).await?)
     };
     println!("{}", figures?);
+    Ok(())
+}
+
+async fn take_turns(service: &Arc<Service>) -> Result<()> {
+    // Reading blocks only the main thread, which runs no task.
+    while let Some(turn) = Turn::read()?.map(Arc::new) {
+        let callers = turn.shows.iter().map(|show| {
+            let (service, turn, show) = (Arc::clone(service), Arc::clone(&turn), show.clone());
+            tokio::spawn(async move {
+                let mut sales = Vec::new();
+                while turn.goes_on() {
+                    sales.push(turn.sale(Instant::now(), service.sell(Side::Plugin, &show).await?));
+                }
+                Ok(sales)
+            })
+        });
+        turn::reply(&try_join_all(callers).await?.into_iter().collect::<Result<Vec<_>>>()?);
+    }
     Ok(())
 }
 
@@ -177,7 +205,9 @@ impl Service {
     async fn sell(&self, side: Side, show: &str) -> Result<u32> {
         let price = match side {
             Side::Plugin => bellwether::call!(self.plugin, call_sell(show)).await?,
-            Side::Floor => self.floor.sell(show).await.map_err(|why| anyhow!("{why:#}"))?,
+            Side::Floor => {
+                self.floor.as_ref().context("there is no bare host")?.sell(show).await.map_err(|why| anyhow!("{why:#}"))?
+            }
             Side::Native => Ok(self.native.sell(show).await?),
         };
         price.map_err(anyhow::Error::msg)

@@ -1,0 +1,203 @@
+//! `sdk-*`: guests in Python and TypeScript that use their SDK as the templates do. Their sources are in `handlers/`.
+//!
+//! `bellwether serve` runs each handler twice: built with the present SDK, and with that of the last release. One client asks both
+//! in turn, and a figure is the mean time in the median turn. For values, instances are reused, and a request repeats one call of
+//! the SDK. The time of a request without calls is subtracted.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use tokio::process::Command;
+
+use crate::http::server::Server;
+use crate::http::{CACHE, KEY, READ, TEMPLATE_REUSE, TEXT};
+use crate::measure::{Figure, each, median, micros};
+use crate::plugins::readme;
+use crate::report::Report;
+
+/// With this configuration, the pool keeps no more of an instance's pages than that of the last release did.
+const RELEASED_POOL: &str = "version = 1\n[guest]\ncaches = ['*']\n[code]\ninterpreter_pool = '0'\n";
+
+/// A call of the SDK, the like work with JSON and without a store, and the goal against the released SDK.
+type Call = (&'static str, &'static str, &'static str);
+
+const PYTHON: [Call; 7] = [
+    ("get", "parse", "≤ 0.5 ×"),
+    ("set", "print", "none"),
+    ("update", "parse-print", "none"),
+    ("get-dataclasses", "parse", "≤ 0.35 ×"),
+    ("set-dataclasses", "print", "none"),
+    ("update-dataclasses", "parse-print", "≤ 0.3 ×"),
+    ("set-page", "print-page", "none"),
+];
+
+const TYPESCRIPT: [Call; 4] = [
+    ("get", "parse", "≤ 0.2 ×"),
+    ("set", "print", "≤ 0.2 ×"),
+    ("update", "parse-print", "≤ 0.1 ×"),
+    ("set-page", "print-page", "≤ 0.03 ×"),
+];
+
+/// The case, its guest, and its goal.
+const FLASK: [(&str, &str, &str); 2] =
+    [("sdk-python-flask", "python-values", "≤ 0.6 ×"), ("sdk-python-flask-warm-up", "python-values-warm", "≤ 0.4 ×")];
+
+/// About how long a turn with values takes.
+const TURN: Duration = Duration::from_millis(150);
+
+/// The requests of a turn with Flask.
+const REQUESTS: u32 = 40;
+
+const MISSING: &str = "its guest is missing";
+const NO_RELEASE: &str = "the guest with the released SDK is missing";
+
+/// What all cases need.
+pub(crate) struct Bench<'a> {
+    pub(crate) url: &'a str,
+    pub(crate) bellwether: &'a Path,
+    /// The folder of the guests that `cargo xtask bench` builds.
+    pub(crate) guests: &'a Path,
+    /// The component `example-rmp`.
+    pub(crate) serializer: &'a Path,
+    pub(crate) rounds: usize,
+}
+
+impl Bench<'_> {
+    /// Measures the selected cases.
+    pub(crate) async fn run(&self, report: &mut Report) -> Result<()> {
+        self.values("typescript", &TYPESCRIPT, report).await?;
+        self.values("python", &PYTHON, report).await?;
+        self.flask(report).await?;
+        for language in ["python", "typescript"] {
+            for (suffix, callers) in [("", 1), ("-64", 64), ("-network", 1)] {
+                let case = format!("sdk-{language}-plugin{suffix}");
+                match self.guest(&format!("{language}-tickets")).filter(|_| report.wants(&case)) {
+                    Some(plugin) => {
+                        report.print(&readme::time(&case, self.url, &plugin, self.serializer, callers, self.rounds).await?)?
+                    }
+                    None => report.skip(&case, &MISSING),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn values(&self, language: &str, calls: &[Call], report: &mut Report) -> Result<()> {
+        let cases = |call: &str| [format!("sdk-{language}-{call}"), format!("sdk-{language}-{call}-json")];
+        let calls: Vec<_> = calls.iter().filter(|(call, ..)| cases(call).iter().any(|case| report.wants(case))).collect();
+        if calls.is_empty() {
+            return Ok(());
+        }
+        let reuse = format!("--reuse={TEMPLATE_REUSE}");
+        let Some(ours) = self.serve(&format!("{language}-values"), &[&reuse]).await? else {
+            calls.iter().flat_map(|(call, ..)| cases(call)).for_each(|case| report.skip(&case, &MISSING));
+            return Ok(());
+        };
+        let released = self.serve(&format!("{language}-values-released"), &[&reuse]).await?;
+        for (call, json, goal) in calls {
+            let [case, json_case] = cases(call);
+            repeat(&ours, "set", 1).await?;
+            let mut sides = vec![(&ours, *call), (&ours, *json)];
+            sides.extend(released.iter().map(|released| (released, *call)));
+            let times = self.times_of_calls(&sides).await?;
+            let figure = |case: &str, reference| Figure::of_times(case, (times[0], reference), self.rounds);
+            match times.get(2) {
+                Some(released) => report.print(&figure(&case, *released).against("the released SDK").goal(goal))?,
+                None => report.skip(&case, &NO_RELEASE),
+            }
+            report.print(&figure(&json_case, times[1]).against("JSON in the same guest, without a store").goal("none"))?;
+        }
+        Ok(())
+    }
+
+    async fn times_of_calls(&self, sides: &[(&Server, &str)]) -> Result<Vec<Duration>> {
+        let mut turns = Vec::new();
+        for (server, call) in sides {
+            // The first call opens the cache, and prepares what belongs to its type.
+            repeat(server, call, 1).await?;
+            let empty = median(&mut each(5, async || repeat(server, call, 0).await.map(drop)).await?);
+            let mut count = 1;
+            while repeat(server, call, count).await? < TURN * 2 / 3 {
+                count *= 2;
+            }
+            turns.push((empty, count, Vec::new()));
+        }
+        for _ in 0..self.rounds {
+            for ((server, call), (empty, count, times)) in sides.iter().zip(&mut turns) {
+                times.push(repeat(server, call, *count).await?.saturating_sub(*empty) / *count);
+            }
+        }
+        Ok(turns.iter_mut().map(|(_, _, times)| median(times)).collect())
+    }
+
+    /// A request with one `get`, in a new instance. The host clears that after the response, which only its processor time shows.
+    async fn flask(&self, report: &mut Report) -> Result<()> {
+        let cases: Vec<_> = FLASK.iter().filter(|(case, ..)| report.wants(case)).collect();
+        if cases.is_empty() {
+            return Ok(());
+        }
+        let runtime = bellwether::Runtime::builder().store(self.url).build().await?;
+        runtime.caches().cache(CACHE).open()?.set(KEY, TEXT, None).await?;
+        let mut config = tempfile::NamedTempFile::new()?;
+        config.write_all(RELEASED_POOL.as_bytes())?;
+        let released = self.serve("python-values-released", &["--config", &config.path().to_string_lossy()]).await?;
+        for (case, guest, goal) in cases {
+            let (Some(ours), Some(released)) = (self.serve(guest, &[]).await?, &released) else {
+                report.skip(case, if released.is_some() { &MISSING } else { &NO_RELEASE });
+                continue;
+            };
+            let (servers, mut times) = ([&ours, released], [Vec::new(), Vec::new()]);
+            for server in servers {
+                read_pages(server).await?;
+            }
+            let before = servers.map(Server::processor_time);
+            for _ in 0..self.rounds {
+                for (server, times) in servers.iter().zip(&mut times) {
+                    times.push(read_pages(server).await?);
+                }
+            }
+            let requests = u32::try_from(self.rounds)? * REQUESTS;
+            let spent = |side: usize| Some(micros(servers[side].processor_time()?.checked_sub(before[side]?)? / requests));
+            let mut figure = Figure::of_times(*case, times.map(|mut times| median(&mut times)).into(), self.rounds);
+            if let (Some(ours), Some(theirs)) = (spent(0), spent(1)) {
+                figure = figure.of(format!("the host's processor time {ours:.0} µs, {:.2} × {theirs:.0}", ours / theirs));
+            }
+            report.print(&figure.against("the released SDK and pool").goal(goal))?;
+        }
+        Ok(())
+    }
+
+    fn guest(&self, name: &str) -> Option<PathBuf> {
+        Some(self.guests.join(name).with_extension("wasm")).filter(|file| file.exists())
+    }
+
+    /// `None` if the guest is missing.
+    async fn serve(&self, guest: &str, more: &[&str]) -> Result<Option<Server>> {
+        let Some(guest) = self.guest(guest) else { return Ok(None) };
+        let mut command = Command::new(self.bellwether);
+        command.arg("serve").arg(guest).args(["--listen", "127.0.0.1:0", "--store", self.url]).args(more);
+        Server::start(command).await.map(Some)
+    }
+}
+
+async fn repeat(server: &Server, call: &str, count: u32) -> Result<Duration> {
+    request(server, &format!("/repeat/{call}/{count}"), "repeated").await
+}
+
+/// Returns the mean time of a turn's requests.
+async fn read_pages(server: &Server) -> Result<Duration> {
+    let mut total = Duration::ZERO;
+    for _ in 0..REQUESTS {
+        total += request(server, READ, TEXT).await?;
+    }
+    Ok(total / REQUESTS)
+}
+
+async fn request(server: &Server, path: &str, expected: &str) -> Result<Duration> {
+    let began = Instant::now();
+    let answer = server.ask(path).await?;
+    ensure!(answer.starts_with("HTTP/1.1 200") && answer.contains(expected), "an unexpected answer to {path}: {answer}");
+    Ok(began.elapsed())
+}
