@@ -223,14 +223,6 @@ def test_codec_agrees_with_the_last_release(comparing_component, redis, name, se
     assert guest.returncode == 0, errors
 
 
-@pytest.mark.skipif("SPEED" not in os.environ, reason="it measures: set SPEED to a number of records, and give pytest `-s`")
-def test_codec_speed(comparing_component, redis):
-    guest = start(comparing_component, redis, "speed", os.environ["SPEED"], str(max(1, 1500 // int(os.environ["SPEED"]))))
-    output, errors = guest.communicate()
-    assert guest.returncode == 0, errors
-    print(f"\n{output}")
-
-
 def test_updates_of_several_processes_all_count(new_component, redis):
     guests = [start(new_component, redis, "racing_updates") for _ in range(3)]
     assert [guest.stdout.readline() for guest in guests] == ["ready\n"] * 3
