@@ -136,7 +136,7 @@ fn is_exempt_from_proxy(host: &str) -> bool {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].into_iter().any(is_set) && {
         let exempt = ["NO_PROXY", "no_proxy"].into_iter().find(|name| is_set(name)).and_then(|name| std::env::var(name).ok());
-        let matcher = Matcher::builder().all("http://unused.invalid").no(exempt.unwrap_or_default()).build();
+        let matcher = Matcher::builder().all("http://unused.invalid").no(exempt.unwrap_or_default()).build_lossy();
         format!("http://{host}/").parse::<Uri>().is_ok_and(|uri| matcher.intercept(&uri).is_none())
     }
 }

@@ -111,7 +111,7 @@ pub(crate) struct HttpClient {
 impl HttpClient {
     /// `uses_proxies`: whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` count.
     pub(crate) fn new(uses_proxies: bool, trace_headers: Option<TraceHeaders>, layer: Option<PlatformLayer>) -> Self {
-        let proxies = Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build() });
+        let proxies = Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build_lossy() });
         Self { proxies, look_up, tls: OnceLock::new(), trace_headers, layer }
     }
 

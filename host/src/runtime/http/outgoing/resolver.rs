@@ -169,7 +169,7 @@ mod tests {
 
     #[tokio::test]
     async fn pattern_gets_no_connection_to_an_address_inside_even_if_one_is_open() {
-        let ((port, requests), is_answered) = (server().await, tenant(Matcher::builder().build()));
+        let ((port, requests), is_answered) = (server().await, tenant(Matcher::builder().build_lossy()));
         assert!(is_answered(&format!("http://inside.test:{port}/"), Reach::Anywhere).await);
         for origin in ["http://inside.test", "https://inside.test", "http://mapped.test"] {
             assert!(!is_answered(&format!("{origin}:{port}/"), Reach::Public).await, "{origin}");
@@ -180,7 +180,7 @@ mod tests {
     #[tokio::test]
     async fn pattern_uses_a_proxy_inside_unless_the_name_is_known_to_lead_inside() {
         let (port, requests) = server().await;
-        let is_answered = tenant(Matcher::builder().all(format!("http://inside.test:{port}")).build());
+        let is_answered = tenant(Matcher::builder().all(format!("http://inside.test:{port}")).build_lossy());
         for (url, expected) in [
             ("http://public.test/", true),
             ("http://unknown.test/", true),
