@@ -19,8 +19,8 @@ use crate::lock::Quorum;
 use crate::names::{Holder, Prefix};
 use crate::oci::Registries;
 use crate::runtime::{
-    CallLimits, CodeCache, CompileLimits, ComponentDigest, ComponentSource, GuestPolicy, Runtime, StageLimits, StageOptions,
-    StageSettings, TenantQuotas,
+    CallLimits, CodeCache, CompileLimits, ComponentDigest, ComponentSource, GuestPolicy, INTERPRETER_POOL, Runtime, StageLimits,
+    StageOptions, StageSettings, TenantQuotas,
 };
 
 /// Why a well-formed configuration cannot be used.
@@ -70,6 +70,7 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         .caches_in_metrics(&cache.in_metrics)
         .tenants_in_metrics(metrics.tenants)
         .compile_limits(compile_limits(&code)?)
+        .interpreter_pool(code.interpreter_pool.map_or(INTERPRETER_POOL, |size| size.0))
         .trap_unknown_imports(code.trap_unknown_imports)
         .code_cache(code_cache(code, resolve)?);
     runtime.configured_caches =

@@ -542,6 +542,9 @@ pub(super) struct Code {
     pub(super) compile_memory: Option<Size>,
     /// How long one pull from a registry, or one push, can take.
     pub(super) transfer_time: Option<Time>,
+    /// How much memory `serve` keeps ready for guests in Python and TypeScript, so that their calls are faster. Each 8 MiB serve one
+    /// call at a time.
+    pub(super) interpreter_pool: Option<Size>,
     /// Whether guests are loaded even if they import what this host does not have. They trap if they call it.
     #[serde(default)]
     pub(super) trap_unknown_imports: bool,

@@ -26,6 +26,12 @@ const MEMORY: u64 = 4 << 30;
 /// How much memory a free place keeps, in bytes.
 const KEPT: usize = 1 << 20;
 
+/// The same in a pool for interpreters. A request in Python writes to about 6 MiB.
+pub(crate) const KEPT_FOR_INTERPRETER: usize = 8 << 20;
+
+/// The most memories that wasmtime does not divide into shards.
+const UNSHARDED: u32 = 127;
+
 #[derive(Debug)]
 pub(crate) struct MemoryPool {
     compiler: PartCompiler,
@@ -43,13 +49,25 @@ pub(crate) struct PoolPermit {
 impl MemoryPool {
     /// A pool with up to this many places, as far as the budget and the system have room.
     pub(crate) fn reserve(target: Target, wanted: u32) -> Option<Arc<Self>> {
+        Self::keeping(KEPT, target, wanted, with_spare)
+    }
+
+    /// The same with places that keep what an interpreter touches. It has no spare memories, because each of them would keep as much.
+    pub(crate) fn reserve_for_interpreters(target: Target, wanted: u32) -> Option<Arc<Self>> {
+        // Without the scan, wasmtime would keep and clear the first pages of a memory, whether they were touched or not.
+        PoolingAllocationConfig::is_pagemap_scan_available()
+            .then(|| Self::keeping(KEPT_FOR_INTERPRETER, target, wanted.min(UNSHARDED), |places| places))?
+    }
+
+    fn keeping(kept: usize, target: Target, wanted: u32, memories: fn(u32) -> u32) -> Option<Arc<Self>> {
         if counts_unused_memory() {
             return None;
         }
         let stacks = if target.mapped_stack() > 0 { PER_PLACE } else { 0 };
         let table_bytes = (TABLE * size_of::<usize>()) as u64 * u64::from(PER_PLACE);
         let need = |size: u32| {
-            (Amount::MEMORY + Amount::IMAGE + Amount::BYTE * table_bytes) * with_spare(size).into()
+            (Amount::MEMORY + Amount::IMAGE) * memories(size).into()
+                + Amount::BYTE * table_bytes * with_spare(size).into()
                 + Amount::stack(target.mapped_stack()) * stacks.into() * size.into()
         };
         let mut sizes = std::iter::successors(Some(wanted), |size| Some(size / 2)).take_while(|size| *size > 0);
@@ -60,8 +78,8 @@ impl MemoryPool {
             return None;
         };
         let mut pool = PoolingAllocationConfig::new();
-        pool.total_memories(with_spare(size))
-            .total_gc_heaps(with_spare(size))
+        pool.total_memories(memories(size))
+            .total_gc_heaps(memories(size))
             .total_tables(with_spare(size).saturating_mul(PER_PLACE))
             .total_stacks(size.saturating_mul(stacks).max(1))
             .max_tables_per_module(PER_PLACE)
@@ -69,8 +87,8 @@ impl MemoryPool {
             // These are only counted, and each instance has its own limit.
             .total_component_instances(u32::MAX)
             .total_core_instances(u32::MAX)
-            // What a small instance has used is cleared, which takes less time than to return it to the system and get it again.
-            .linear_memory_keep_resident(KEPT)
+            // What an instance has used is cleared, which takes less time than to return it to the system and get it again.
+            .linear_memory_keep_resident(kept)
             .table_keep_resident(KEPT / 16)
             .pagemap_scan(Enabled::Auto)
             .max_unused_warm_slots(size);

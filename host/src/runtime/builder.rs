@@ -8,6 +8,7 @@ use tokio_util::task::TaskTracker;
 use super::former_rights::FormerRights;
 use super::load::code::Code;
 use super::load::loader::{Loader, OwnTurns};
+use super::load::pooled_code::PoolSizes;
 use super::load::unknown_imports::UnknownImports;
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::{CodeCache, CompileLimits, ComponentSource, FetchedComponent, Inner, Runtime, StageLimits, Wasm};
@@ -23,6 +24,7 @@ use crate::store::{Store, StoreBuilder};
 
 /// The size of the pool by default. It takes 4 % of the mappings that Linux gives a process.
 const POOLED_INSTANCES: u32 = 128;
+pub(crate) const INTERPRETER_POOL: u64 = 256 << 20;
 
 /// The settings of a [`Runtime`]. [`RuntimeBuilder::build`] checks all of them.
 ///
@@ -56,6 +58,7 @@ pub struct RuntimeBuilder {
     guest_stack: usize,
     reserved_instances: u32,
     pooled_instances: Option<u32>,
+    interpreter_pool: u64,
     unknown_imports: UnknownImports,
     #[cfg(feature = "http")]
     uses_proxies: bool,
@@ -115,6 +118,7 @@ impl Default for RuntimeBuilder {
             guest_stack: GUEST_STACK,
             reserved_instances: 0,
             pooled_instances: None,
+            interpreter_pool: INTERPRETER_POOL,
             unknown_imports: UnknownImports::Refuse,
             #[cfg(feature = "http")]
             uses_proxies: false,
@@ -239,6 +243,15 @@ impl RuntimeBuilder {
     /// A process with less than 32 TiB of free addresses has no pool.
     pub fn pooled_instances(mut self, instances: u32) -> Self {
         self.pooled_instances = Some(instances);
+        self
+    }
+
+    /// Sets how many bytes of memory stay ready for guests in Python and TypeScript. 256 MiB by default, and 0 for none.
+    ///
+    /// Each 8 MiB let one more such call at a time run without page faults, up to 127 or the [pool](RuntimeBuilder::pooled_instances)'s
+    /// size. Only the pages that were touched are kept. One runtime of a process has this pool at a time, and only from Linux 6.7 on.
+    pub fn interpreter_pool(mut self, bytes: u64) -> Self {
+        self.interpreter_pool = bytes;
         self
     }
 
@@ -404,10 +417,11 @@ impl RuntimeBuilder {
         let with_stages = defaults
             .into_iter()
             .fold(self.configured_caches, |settings, (kind, name)| settings.stage(kind, StageChoice::Named(name)));
-        let pooled =
+        let places =
             self.pooled_instances.unwrap_or(if self.reserved_instances > 0 { self.reserved_instances } else { POOLED_INSTANCES });
+        let pools = PoolSizes { places, interpreter_bytes: self.interpreter_pool };
         let code =
-            Code::new(Target::guest(self.guest_stack)?, &self.code_cache, self.compile_limits, pooled, self.unknown_imports)?;
+            Code::new(Target::guest(self.guest_stack)?, &self.code_cache, self.compile_limits, pools, self.unknown_imports)?;
         let store = match self.opened_store {
             None => self.store.open().await?,
             Some(store) => store,

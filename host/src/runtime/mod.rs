@@ -55,6 +55,7 @@ pub use crate::engine::compiler_process;
 pub use crate::guest::{CallLimits, Caller};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
 pub use allowed_host::AllowedHost;
+pub(crate) use builder::INTERPRETER_POOL;
 pub use builder::{RuntimeBuilder, StoreChoice};
 #[doc(hidden)]
 pub use call::call_macro;

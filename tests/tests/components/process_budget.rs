@@ -2,11 +2,12 @@
 
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{CallLimits, CodeCache, Plugin, Plugins, Tenant};
+use bellwether::wasmtime::Engine;
 use bellwether::{Error, GuestError, GuestPolicy, Runtime, RuntimeBuilder, call};
 use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
@@ -64,6 +65,9 @@ struct Platform {
     database: Arc<RwLock<()>>,
     asked: Arc<AtomicUsize>,
     inner: Arc<OnceLock<Plugin<wit::Asker>>>,
+    /// Those in which `ask` has run.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux keeps pages"))]
+    engines: Arc<Mutex<Vec<Engine>>>,
 }
 
 impl Platform {
@@ -72,8 +76,14 @@ impl Platform {
         let (database, asked): (Arc<RwLock<()>>, Arc<AtomicUsize>) = Default::default();
         let inner = Arc::<OnceLock<Plugin<wit::Asker>>>::default();
         let shared = (Arc::clone(&database), Arc::clone(&asked), Arc::clone(&inner));
+        let engines = Arc::<Mutex<Vec<Engine>>>::default();
         let functions = runtime.platform_functions(|linker| {
-            linker.root().func_wrap_async("ask", move |_, (): ()| {
+            let engines = Arc::clone(&engines);
+            linker.root().func_wrap_async("ask", move |store, (): ()| {
+                let mut engines = engines.lock().unwrap();
+                if !engines.iter().any(|known| Engine::same(known, store.engine())) {
+                    engines.push(store.engine().clone());
+                }
                 let (database, asked, inner) = shared.clone();
                 Box::new(async move {
                     asked.fetch_add(1, SeqCst);
@@ -85,7 +95,7 @@ impl Platform {
                 })
             })
         });
-        Self { functions: functions.unwrap(), runtime, database, asked, inner }
+        Self { functions: functions.unwrap(), runtime, database, asked, inner, engines }
     }
 
     /// A plugin that returns 1 if its memory was fresh. `more` is a part of its module.
@@ -315,6 +325,73 @@ fn pool_restricts_neither_the_number_of_calls_nor_their_shape_nor_their_limits()
                 assert_eq!(call!(plugin, call_run(false)).await, Ok(1), "{more}");
             }
         }
+    });
+}
+
+/// A plugin that claims to be JavaScript. It returns the sum of 3,000 scattered pages, and then writes to them: more than a place keeps.
+#[cfg(target_os = "linux")]
+const INTERPRETER: &str = r#"(component
+    (import "ask" (func $ask))
+    (core func $lowered (canon lower (func $ask)))
+    (core module $m
+        (import "" "ask" (func $ask))
+        (memory 200) (data (i32.const 8192) "\01")
+        (func (export "run") (param i32) (result i32) (local $at i32) (local $sum i32)
+            (drop (memory.grow (i32.const 200)))
+            (loop $next
+                (local.set $sum (i32.add (local.get $sum) (i32.load (local.get $at))))
+                (i32.store (local.get $at) (i32.const 9))
+                (br_if $next (i32.lt_u (local.tee $at (i32.add (local.get $at) (i32.const 8192))) (i32.const 24576000))))
+            (if (local.get 0) (then (call $ask)))
+            (local.get $sum)))
+    (core instance $i (instantiate $m (with "" (instance (export "ask" (func $lowered))))))
+    (func (export "run") (param "asks" bool) (result u32) (canon lift (core func $i "run")))
+    (@producers (language "JavaScript" "")))"#;
+
+#[cfg(target_os = "linux")]
+impl Platform {
+    /// Runs bursts of two tenants until one is wholly in the pools. Returns the MiB that each of the used pools keeps, in order.
+    async fn kept_after_bursts(&self, language: &str, metrics: &Metrics) -> Vec<usize> {
+        let mut plugins = Vec::new();
+        for id in ["one", "other"] {
+            let tenant = self.runtime.unlisted_tenant(id, granted()).unwrap();
+            let bytes = wat::parse_str(INTERPRETER.replace("JavaScript", language)).unwrap();
+            plugins.push(tenant.load_plugin_with(&self.functions, bytes).await.unwrap());
+        }
+        until("the pools", async || {
+            let (before, stalled) = (metrics.get(POOLED), self.database.write().await);
+            self.asked.store(0, SeqCst);
+            self.engines.lock().unwrap().clear();
+            let calls: Vec<_> = plugins.iter().cycle().take(20).map(ask).collect();
+            until("the calls", async || self.asked.load(SeqCst) == calls.len()).await;
+            drop(stalled);
+            assert!(join_all(calls).await.into_iter().all(|end| end.unwrap() == Ok(1)), "a call saw the bytes of another");
+            metrics.get(POOLED) - before == 20
+        })
+        .await;
+        for plugin in plugins.iter().cycle().take(20) {
+            assert_eq!(call!(plugin, call_run(false)).await, Ok(1), "a call saw the bytes of another");
+        }
+        let pools: Vec<_> = self.engines.lock().unwrap().iter().filter_map(Engine::pooling_allocator_metrics).collect();
+        until("the free places", async || pools.iter().all(|pool| pool.memories() == 0)).await;
+        let mut kept: Vec<_> = pools.iter().map(|pool| pool.unused_memory_bytes_resident() >> 20).collect();
+        kept.sort_unstable();
+        kept
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn pool_keeps_the_pages_of_interpreters_within_its_bound_and_clears_them() {
+    alone("-c 0", async |metrics| {
+        let platform = async || Platform::new(Runtime::builder().pooled_instances(20).interpreter_pool(32 << 20)).await;
+        let (first, second) = (platform().await, platform().await);
+        assert_eq!(first.kept_after_bursts("Rust", &metrics).await, [20]);
+        let kept = first.kept_after_bursts("JavaScript", &metrics).await;
+        if bellwether::wasmtime::PoolingAllocationConfig::is_pagemap_scan_available() {
+            assert!(kept.len() == 2 && kept.contains(&32), "{kept:?}");
+        }
+        assert_eq!(second.kept_after_bursts("JavaScript", &metrics).await, [20], "the first runtime has the bound");
     });
 }
 

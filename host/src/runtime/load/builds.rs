@@ -115,8 +115,8 @@ impl<E: Exports> Builds<E> {
         is_lasting: bool,
     ) -> Result<(Arc<Build<E>>, Sandbox), GuestError> {
         let build = self.present(loaded)?;
-        let pool = loaded.code().pool.as_ref().filter(|_| !is_lasting && call.fits_pool);
-        let (build, pooled) = match pool.and_then(|pool| pool.take(&build, self.imports.as_ref())) {
+        let pools = loaded.code().pools.as_ref().filter(|_| !is_lasting && call.fits_pool);
+        let (build, pooled) = match pools.and_then(|pools| pools.take(&build, self.imports.as_ref())) {
             Some((copy, pooled)) => (copy, Some(pooled)),
             None => (build, None),
         };

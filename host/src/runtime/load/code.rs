@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::builds::Exports;
 use super::linker::{Linkers, PlatformLinkers};
 use super::platform_imports::has_platform_resources;
-use super::pooled_code::{GuestPool, PooledBuild};
+use super::pooled_code::{GuestPools, PerPool, PoolSizes, PooledBuild};
 use super::source::Wasm;
 use super::unknown_imports::UnknownImports;
 use crate::component_info::{ComponentDigest, ComponentInfo};
@@ -22,7 +22,7 @@ pub(crate) struct Code {
     pub(crate) unknown_imports: UnknownImports,
     shared: SharedCode<GuestCode>,
     pub(crate) ticker: Arc<EpochTicker>,
-    pub(crate) pool: Option<Arc<GuestPool>>,
+    pub(crate) pools: Option<Arc<GuestPools>>,
 }
 
 /// What all loads of the same bytes share, and their instances.
@@ -38,38 +38,30 @@ pub(crate) struct Build<E> {
     pub(crate) exports: E,
     /// Later loads of the same bytes find the code for as long as this lives.
     pub(crate) code: Arc<GuestCode>,
-    pub(crate) pooled: PooledBuild<E>,
+    pub(crate) pooled: PerPool<PooledBuild<E>>,
 }
 
 impl<E> Build<E> {
     pub(crate) fn new(exports: E, code: Arc<GuestCode>) -> Arc<Self> {
-        Arc::new(Self { exports, code, pooled: PooledBuild::default() })
+        Arc::new(Self { exports, code, pooled: PerPool::default() })
     }
 }
 
 impl Code {
-    /// With a pool of up to `pooled` places.
     pub(crate) fn new(
         target: Target,
         code_cache: &CodeCache,
         compile_limits: CompileLimits,
-        pooled: u32,
+        pools: PoolSizes,
         unknown_imports: UnknownImports,
     ) -> Result<Self, Error> {
         let compiler = PartCompiler::new(target, code_cache.open()?)?;
         let linkers = Linkers::new(compiler.engine()).map_err(|why| target.unusable(format!("{why:#}")))?;
         let ticker = EpochTicker::start("bellwether-guests", vec![compiler.engine().clone()])
+            .map(Arc::new)
             .map_err(|why| target.unusable(format!("no thread could be started: {why}")))?;
-        let pool = GuestPool::reserve(target, pooled, unknown_imports, &ticker);
-        Ok(Self {
-            compile_limits,
-            compiler,
-            linkers,
-            unknown_imports,
-            shared: SharedCode::default(),
-            ticker: Arc::new(ticker),
-            pool,
-        })
+        let pools = GuestPools::reserve(target, pools, unknown_imports, &ticker);
+        Ok(Self { compile_limits, compiler, linkers, unknown_imports, shared: SharedCode::default(), ticker, pools })
     }
 
     /// The number of components whose code was found in the code cache.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::check::Command;
 use super::code::Code;
+use super::pooled_code::PoolSizes;
 use super::unknown_imports::UnknownImports;
 use crate::component_info::{ComponentInfo, ComponentKind};
 use crate::engine::{CompiledComponent, Target, needs_trial};
@@ -45,7 +46,7 @@ impl RuntimeBuilder {
 
 impl Compiler {
     fn new(code_cache: &CodeCache, limits: CompileLimits, unknown_imports: UnknownImports) -> Result<Self, Error> {
-        let guests = Code::new(Target::GUEST, code_cache, limits.clone(), 0, unknown_imports)?;
+        let guests = Code::new(Target::GUEST, code_cache, limits.clone(), PoolSizes::default(), unknown_imports)?;
         if guests.cache().is_none() {
             let why = "is off or cannot be written, so no code could be kept: name a directory for it".to_owned();
             return Err(Invalid::Config { what: "the code cache".to_owned(), why }.into());

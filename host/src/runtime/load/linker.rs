@@ -1,4 +1,4 @@
-//! What guests can import. A linker belongs to one engine, so the pool has linkers of its own.
+//! What guests can import. A linker belongs to one engine, so each pool has linkers of its own.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use wasmtime::Engine;
 use wasmtime::component::{InstancePre, Linker};
 
 use super::check;
+use super::pooled_code::PerPool;
 use super::unknown_imports::{UnknownImports, define_as_traps};
 use crate::engine::CompiledComponent;
 use crate::runtime::instance::state::Host;
@@ -23,8 +24,8 @@ pub(crate) struct Linkers {
 #[derive(Clone)]
 pub(crate) struct PlatformLinkers {
     pub(crate) on_demand: Arc<Linker<Host>>,
-    /// `None` if these guests never use the pool.
-    pub(crate) pooled: Option<Arc<Linker<Host>>>,
+    /// `None` if these guests never use that pool.
+    pub(crate) pooled: PerPool<Option<Arc<Linker<Host>>>>,
 }
 
 impl Linkers {

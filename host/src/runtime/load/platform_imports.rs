@@ -7,6 +7,7 @@ use wasmtime::component::{Component, Linker, ResourceType};
 
 use super::accepted::is_accepted;
 use super::linker::PlatformLinkers;
+use super::pooled_code::{PerPool, PoolKind};
 use crate::error::{Error, Invalid};
 use crate::runtime::instance::state::Host;
 use crate::runtime::{Inner, Runtime, Tenant};
@@ -26,8 +27,8 @@ impl Runtime {
     /// Such a function can await a call of another guest, also if it is an `async func`. It can end its guest with a
     /// [`PlatformError`](crate::runtime::PlatformError).
     ///
-    /// **`imports` runs twice,** because the [pool](crate::runtime::RuntimeBuilder::pooled_instances) has a linker of its own. State that is
-    /// created inside it would exist twice. So create the state of your functions outside of it, in an `Arc`.
+    /// **`imports` runs up to three times,** because each [pool](crate::runtime::RuntimeBuilder::pooled_instances) has a linker of its own. State that is
+    /// created inside it would exist as often. So create the state of your functions outside of it, in an `Arc`.
     ///
     /// ```
     /// use bellwether::runtime::{GuestPolicy, Host, Runtime};
@@ -69,8 +70,11 @@ impl Runtime {
         imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()> + Clone,
     ) -> Result<Plugins, Error> {
         let mut plugins = self.functions_on_demand(imports.clone())?;
-        let of_pool = self.inner.code.pool.as_ref().and_then(|pool| pool.linkers());
-        plugins.linkers.pooled = of_pool.map(|linkers| linkers.with(imports)).transpose().map_err(|why| refusal(&why))?;
+        let linker = |kind| {
+            let of_pool = self.inner.code.pools.as_ref().and_then(|pools| pools.linkers(kind));
+            of_pool.map(|linkers| linkers.with(imports.clone())).transpose().map_err(|why| refusal(&why))
+        };
+        plugins.linkers.pooled = PerPool { general: linker(PoolKind::General)?, interpreters: linker(PoolKind::Interpreters)? };
         Ok(plugins)
     }
 
@@ -80,7 +84,7 @@ impl Runtime {
         imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>,
     ) -> Result<Plugins, Error> {
         let on_demand = self.inner.code.linkers.with(imports).map_err(|why| refusal(&why))?;
-        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers: PlatformLinkers { on_demand, pooled: None } })
+        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers: PlatformLinkers { on_demand, pooled: PerPool::default() } })
     }
 }
 

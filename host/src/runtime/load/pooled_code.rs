@@ -2,18 +2,22 @@
 //!
 //! The pool needs a second copy of their code, which most of a platform's many guests are not worth. The copy is made in the
 //! background, and calls start on demand meanwhile.
+//!
+//! Wasmtime keeps the same amount of memory in all places of a pool. So interpreters have a small pool of their own, which keeps more.
+//! They use the general pool while theirs is full.
 
+use std::ops::Index;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use wasmtime::component::Linker;
 
 use super::builds::Exports;
 use super::code::{Build, GuestCode};
 use super::linker::{Linkers, PlatformLinkers};
 use super::unknown_imports::UnknownImports;
-use crate::engine::{EpochTicker, MemoryPool, PoolPermit, SharedCode, Target};
+use crate::engine::{EpochTicker, KEPT_FOR_INTERPRETER, MemoryPool, PoolPermit, SharedCode, Target};
 use crate::runtime::instance::state::Host;
 use crate::util::lock;
 
@@ -24,21 +28,65 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// When a copy that has failed is tried again. The budget may have room by then.
 const RETRY: Duration = Duration::from_mins(1);
 
-/// The pool of a runtime.
-pub(crate) struct GuestPool {
-    memories: Arc<MemoryPool>,
-    linkers: OnceLock<Option<Linkers>>,
+/// One runtime at a time fills its pool for interpreters, so that the size of that pool is a bound for the process.
+static KEEPS_INTERPRETERS: Semaphore = Semaphore::const_new(1);
+
+/// The sizes of a runtime's pools.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PoolSizes {
+    pub(crate) places: u32,
+    pub(crate) interpreter_bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum PoolKind {
+    General,
+    Interpreters,
+}
+
+/// One value for each pool.
+#[derive(Clone, Default)]
+pub(crate) struct PerPool<T> {
+    pub(crate) general: T,
+    pub(crate) interpreters: T,
+}
+
+/// The pools of a runtime.
+pub(crate) struct GuestPools {
+    general: GuestPool,
+    /// It is reserved when it is first needed.
+    interpreters: OnceLock<Option<GuestPool>>,
+    interpreter_places: u32,
+    keeps_interpreters: OnceLock<SemaphorePermit<'static>>,
+    target: Target,
     unknown_imports: UnknownImports,
-    copies: SharedCode<GuestCode>,
+    ticker: Arc<EpochTicker>,
     /// One thread makes copies.
     copying: Arc<Semaphore>,
 }
 
-/// The copy of a build, once it has one.
+struct GuestPool {
+    memories: Arc<MemoryPool>,
+    linkers: OnceLock<Option<Linkers>>,
+    copies: SharedCode<GuestCode>,
+}
+
+/// The copy of a build for one pool, once it has one.
 pub(crate) struct PooledBuild<E> {
     copy: OnceLock<Arc<Build<E>>>,
     /// When the period began or will begin, and the starts in it.
     starts: Mutex<(Instant, u32)>,
+}
+
+impl<T> Index<PoolKind> for PerPool<T> {
+    type Output = T;
+
+    fn index(&self, kind: PoolKind) -> &T {
+        match kind {
+            PoolKind::General => &self.general,
+            PoolKind::Interpreters => &self.interpreters,
+        }
+    }
 }
 
 impl<E> Default for PooledBuild<E> {
@@ -60,21 +108,28 @@ impl<E> PooledBuild<E> {
     }
 }
 
-impl GuestPool {
+impl GuestPools {
     pub(crate) fn reserve(
         target: Target,
-        places: u32,
+        PoolSizes { places, interpreter_bytes }: PoolSizes,
         unknown_imports: UnknownImports,
-        ticker: &EpochTicker,
+        ticker: &Arc<EpochTicker>,
     ) -> Option<Arc<Self>> {
-        let memories = MemoryPool::reserve(target, places)?;
-        ticker.add(memories.engine());
-        let (linkers, copies) = Default::default();
-        Some(Arc::new(Self { memories, linkers, unknown_imports, copies, copying: Arc::new(Semaphore::new(1)) }))
+        Some(Arc::new(Self {
+            general: GuestPool::new(MemoryPool::reserve(target, places)?, ticker),
+            interpreters: OnceLock::new(),
+            interpreter_places: u32::try_from(interpreter_bytes / KEPT_FOR_INTERPRETER as u64).unwrap_or(places).min(places),
+            keeps_interpreters: OnceLock::new(),
+            target,
+            unknown_imports,
+            ticker: Arc::clone(ticker),
+            copying: Arc::new(Semaphore::new(1)),
+        }))
     }
 
-    pub(crate) fn linkers(&self) -> Option<&Linkers> {
-        self.linkers.get_or_init(|| Linkers::new(self.memories.engine()).ok()).as_ref()
+    pub(crate) fn linkers(&self, kind: PoolKind) -> Option<&Linkers> {
+        let pool = self.pool(kind)?;
+        pool.linkers.get_or_init(|| Linkers::new(pool.memories.engine()).ok()).as_ref()
     }
 
     /// The copy of a build, and places for one instance of it. `None` if that has to start on demand.
@@ -83,32 +138,70 @@ impl GuestPool {
         build: &Arc<Build<E>>,
         imports: Option<&PlatformLinkers>,
     ) -> Option<(Arc<Build<E>>, PoolPermit)> {
-        if let Some(copy) = build.pooled.copy.get() {
-            return self.memories.take(&copy.code.component).map(|places| (Arc::clone(copy), places));
+        let own = build.code.is_interpreted.then(|| self.take_from(PoolKind::Interpreters, build, imports));
+        own.flatten().or_else(|| self.take_from(PoolKind::General, build, imports))
+    }
+
+    fn take_from<E: Exports>(
+        self: &Arc<Self>,
+        kind: PoolKind,
+        build: &Arc<Build<E>>,
+        imports: Option<&PlatformLinkers>,
+    ) -> Option<(Arc<Build<E>>, PoolPermit)> {
+        if let Some(copy) = build.pooled[kind].copy.get() {
+            return self.pool(kind)?.memories.take(&copy.code.component).map(|places| (Arc::clone(copy), places));
         }
-        if imports.is_none_or(|imports| imports.pooled.is_some())
-            && build.pooled.count_start(Instant::now())
+        if imports.is_none_or(|imports| imports.pooled[kind].is_some())
+            && build.pooled[kind].count_start(Instant::now())
             && let Ok(turn) = Arc::clone(&self.copying).try_acquire_owned()
         {
-            *lock(&build.pooled.starts) = (Instant::now() + RETRY, 0);
-            let (pool, build, linker) = (Arc::clone(self), Arc::clone(build), imports.and_then(|imports| imports.pooled.clone()));
+            *lock(&build.pooled[kind].starts) = (Instant::now() + RETRY, 0);
+            let (pools, build) = (Arc::clone(self), Arc::clone(build));
+            let linker = imports.and_then(|imports| imports.pooled[kind].clone());
             // Without a thread, guests go on starting on demand.
             let _ = std::thread::Builder::new().name("bellwether-pool".to_owned()).spawn(move || {
                 let _turn = turn;
-                match pool.copy(&build.code, linker.as_ref()) {
-                    Ok(copy) => drop(build.pooled.copy.set(copy)),
-                    Err(why) => tracing::debug!(digest = %build.code.digest, "a guest starts on demand: {why}"),
+                match pools.copy(kind, &build.code, linker.as_ref()) {
+                    Ok(copy) => drop(build.pooled[kind].copy.set(copy)),
+                    Err(why) => tracing::debug!(digest = %build.code.digest, "a guest gets no copy for a pool: {why}"),
                 }
             });
         }
         None
     }
 
-    fn copy<E: Exports>(&self, code: &GuestCode, of_platform: Option<&Arc<Linker<Host>>>) -> Result<Arc<Build<E>>, String> {
-        let linker = of_platform.or_else(|| Some(&self.linkers()?.complete)).ok_or("the pool has no linker")?;
-        let copy = || self.memories.copy(&code.component).map(|component| GuestCode { component, ..*code });
-        let copy = self.copies.get_or_make(code.digest, copy)?;
+    fn pool(&self, kind: PoolKind) -> Option<&GuestPool> {
+        let reserve = || MemoryPool::reserve_for_interpreters(self.target, self.interpreter_places);
+        match kind {
+            PoolKind::General => Some(&self.general),
+            PoolKind::Interpreters => self.interpreters.get_or_init(|| Some(GuestPool::new(reserve()?, &self.ticker))).as_ref(),
+        }
+    }
+
+    fn copy<E: Exports>(
+        &self,
+        kind: PoolKind,
+        code: &GuestCode,
+        of_platform: Option<&Arc<Linker<Host>>>,
+    ) -> Result<Arc<Build<E>>, String> {
+        let is_first = matches!(kind, PoolKind::Interpreters) && self.keeps_interpreters.get().is_none();
+        let permit = is_first.then(|| KEEPS_INTERPRETERS.try_acquire()).transpose();
+        let permit = permit.map_err(|_| "another runtime has the pool for interpreters")?;
+        let pool = self.pool(kind).ok_or("interpreters have no pool of their own")?;
+        if let Some(permit) = permit {
+            _ = self.keeps_interpreters.set(permit);
+        }
+        let linker = of_platform.or_else(|| Some(&self.linkers(kind)?.complete)).ok_or("the pool has no linker")?;
+        let copy = || pool.memories.copy(&code.component).map(|component| GuestCode { component, ..*code });
+        let copy = pool.copies.get_or_make(code.digest, copy)?;
         Ok(Build::new(E::link(&copy.component, linker, self.unknown_imports)?, copy))
+    }
+}
+
+impl GuestPool {
+    fn new(memories: Arc<MemoryPool>, ticker: &EpochTicker) -> Self {
+        ticker.add(memories.engine());
+        Self { memories, linkers: OnceLock::new(), copies: SharedCode::default() }
     }
 }
 

@@ -170,7 +170,7 @@ const VALUES: &[(&str, &str)] = &[
     ("'7m'", "response_timeout expire failures near_age refresh_timeout soft_timeout stale_copies stale_if_error update_timeout"),
     ("'7m'", "period compile_time transfer_time max_expire"),
     ("'777MiB'", "bytes call_bytes memory output write_bytes max_body max_batch_bytes max_content max_key max_value near_size"),
-    ("'7GiB'", "cache_size compile_memory max_size compress_from"),
+    ("'7GiB'", "cache_size compile_memory max_size compress_from interpreter_pool"),
     ("7", "calls reuse cores requests_at_once concurrency instances jitter refresh_ahead max_batch capacity count tenants"),
     ("77777", "lock_names resources table"),
     ("true", "network write near fresh shared lazy plain_http trap_unknown_imports optional_compression fill_in_background"),
