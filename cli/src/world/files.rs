@@ -4,7 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
 use wit_bindgen_core::wit_parser::{Resolve, SourceMap, UnresolvedPackageGroup};
+use wit_component::WitPrinter;
 
 use super::World;
 use crate::failure::{Failure, status};
@@ -13,7 +15,7 @@ use crate::wit;
 /// The options that name a world.
 #[derive(Debug, Args)]
 pub(crate) struct WorldOptions {
-    /// The world of the platform: a .wit file, or the folder of a package. Other packages that it uses are in `deps` beside its files.
+    /// The world of the platform: a .wit file, the folder of a package, or a binary package. Other packages that it uses are in `deps` beside its files.
     /// Those of bellwether need not be there.
     #[arg(long, value_name = "WIT")]
     world: Option<PathBuf>,
@@ -40,13 +42,7 @@ impl WorldOptions {
     /// If a file cannot be read or is no valid WIT, and if it is not clear which world is meant.
     pub(crate) fn read(&self, unstable: bool) -> Result<Option<(World, WitFiles)>, Failure> {
         let Some(path) = &self.world else { return Ok(None) };
-        let folder = if path.is_dir() { path } else { path.parent().unwrap_or(Path::new("")) };
-        let (mut files, deps) = (WitFiles { packages: vec![read_package(path)?], unstable }, folder.join("deps"));
-        if deps.is_dir() {
-            for entry in entries(&deps)?.iter().filter(|entry| entry.is_dir() || is_wit(entry)) {
-                files.packages.push(read_package(entry)?);
-            }
-        }
+        let mut files = WitFiles { packages: read_binary(path)?.map_or_else(|| read_with_deps(path), Ok)?, unstable };
         let world = files.world(self.world_name.as_deref())?;
         Ok(Some((world, files)))
     }
@@ -117,6 +113,40 @@ fn parse(package: &Package) -> Result<UnresolvedPackageGroup, Failure> {
         sources.push(path, text.as_str());
     }
     sources.parse().map_err(|(sources, why)| Failure::usage(format!("the world cannot be read: {}", why.render(&sources))))
+}
+
+/// A binary package and those that it contains, as text. `None` for any other path.
+fn read_binary(path: &Path) -> Result<Option<Vec<Package>>, Failure> {
+    // A pipe can be read only once.
+    let bytes =
+        path.is_file().then(|| bellwether::limited_read::text_file(path)).transpose().map_err(|why| unreadable(path, &why))?;
+    let Some(bytes) = bytes.filter(|bytes| bytes.starts_with(b"\0asm")) else { return Ok(None) };
+    let refusal =
+        |what: &str| Failure::usage(format!("{} {what}: give --world the package of the platform's WIT", path.display()));
+    let damaged = |why: anyhow::Error| refusal(&format!("is no binary package of WIT ({why:#})"));
+    let DecodedWasm::WitPackage(resolve, main) = decode(&bytes).map_err(damaged)? else {
+        return Err(refusal("is a built component"));
+    };
+    // The file has only the parts that the world uses. This program has the whole packages of bellwether.
+    let others = resolve.packages.iter().filter(|(id, package)| *id != main && package.name.namespace != "bellwether");
+    let print = |id| {
+        let mut printer = WitPrinter::default();
+        printer.print(&resolve, id, &[]).map_err(damaged)?;
+        Ok(vec![(format!("{}.wit", resolve.packages[id].name.name).into(), printer.output.to_string())])
+    };
+    [main].into_iter().chain(others.map(|(id, _)| id)).map(print).collect::<Result<_, _>>().map(Some)
+}
+
+/// A package in text, and those in `deps` beside its files.
+fn read_with_deps(path: &Path) -> Result<Vec<Package>, Failure> {
+    let folder = if path.is_dir() { path } else { path.parent().unwrap_or(Path::new("")) };
+    let (mut packages, deps) = (vec![read_package(path)?], folder.join("deps"));
+    if deps.is_dir() {
+        for entry in entries(&deps)?.iter().filter(|entry| entry.is_dir() || is_wit(entry)) {
+            packages.push(read_package(entry)?);
+        }
+    }
+    Ok(packages)
 }
 
 /// A file, or the files of a folder.
