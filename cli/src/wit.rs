@@ -28,15 +28,17 @@ pub(crate) struct Options {
     #[arg(short, long)]
     force: bool,
 
-    /// The version of the packages. By default DIR keeps its version, or gets 0.2.1 for an earlier one. A new DIR gets 1.2.0.
+    /// The version of the packages. By default DIR keeps its version, or gets 0.2.1 for an earlier one. A new DIR gets 1.3.0.
     #[arg(long, value_name = "VERSION")]
     contract: Option<Contract>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Contract {
-    #[value(name = "1.2.0")]
+    #[value(name = "1.3.0")]
     Present,
+    #[value(name = "1.2.0")]
+    V1_2,
     #[value(name = "1.1.0")]
     V1_1,
     #[value(name = "1.0.0")]
@@ -58,6 +60,7 @@ macro_rules! contents {
 
 /// The files with their paths within the directory.
 pub(crate) const FILES: &[(&str, &str)] = contents![""];
+const FILES_1_2: &[(&str, &str)] = contents!["previous/1.2.0/"];
 const FILES_1_1: &[(&str, &str)] = contents!["previous/1.1.0/"];
 const FILES_1_0: &[(&str, &str)] = contents!["previous/1.0.0/"];
 
@@ -75,7 +78,7 @@ pub(crate) fn packages() -> Vec<Vec<(&'static str, &'static str)>> {
     };
     ["sync", "", "deps"]
         .into_iter()
-        .flat_map(|folder| [FILES, FILES_1_1, FILES_1_0, FILES_0_2].map(|files| package(files, folder)))
+        .flat_map(|folder| [FILES, FILES_1_2, FILES_1_1, FILES_1_0, FILES_0_2].map(|files| package(files, folder)))
         .collect()
 }
 
@@ -83,6 +86,7 @@ pub(crate) fn packages() -> Vec<Vec<(&'static str, &'static str)>> {
 pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
     let contract = match options.contract.unwrap_or_else(|| contract_of(&options.directory)) {
         Contract::Present => FILES,
+        Contract::V1_2 => FILES_1_2,
         Contract::V1_1 => FILES_1_1,
         Contract::V1_0 => FILES_1_0,
         Contract::V0_2 => FILES_0_2,
@@ -116,12 +120,15 @@ pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
 fn contract_of(directory: &Path) -> Contract {
     let file = directory.join("types.wit");
     let text = if file.is_file() { fs::read_to_string(file).unwrap_or_default() } else { String::new() };
-    for (start, version, contract) in
-        [("0.", "0.2.1", Contract::V0_2), ("1.0.", "1.0.0", Contract::V1_0), ("1.1.", "1.1.0", Contract::V1_1)]
-    {
+    for (start, version, contract) in [
+        ("0.", "0.2.1", Contract::V0_2),
+        ("1.0.", "1.0.0", Contract::V1_0),
+        ("1.1.", "1.1.0", Contract::V1_1),
+        ("1.2.", "1.2.0", Contract::V1_2),
+    ] {
         if text.contains(&format!("package bellwether:core@{start}")) {
             output::note(&format!(
-                "{} stays at version {version}: give --contract 1.2.0 --force to change that",
+                "{} stays at version {version}: give --contract 1.3.0 --force to change that",
                 directory.display()
             ));
             return contract;
@@ -144,6 +151,7 @@ mod tests {
     fn wit_files_are_all_included() {
         for (version, files) in [
             ("wit", FILES),
+            ("wit/previous/1.2.0", FILES_1_2),
             ("wit/previous/1.1.0", FILES_1_1),
             ("wit/previous/1.0.0", FILES_1_0),
             ("wit/previous/0.2.1", FILES_0_2),

@@ -114,12 +114,6 @@ impl From<WitError> for Error {
     }
 }
 
-/// The error of asking a lock before a write. Whatever became of that request, the caller can repeat its update.
-pub(crate) fn not_written(WitError { kind, message, transient, .. }: WitError) -> Error {
-    let message = format!("the entry was not changed, because its lock could not be asked: {message}");
-    WitError { kind, message, transient, may_have_happened: false }.into()
-}
-
 /// The error for an answer that the contract rules out. No host gives one, but a guest should not trap if it does.
 pub(crate) fn unanswered() -> Error {
     Error::Unavailable("the host ended the call without a result: try again".to_owned())
@@ -156,7 +150,6 @@ mod tests {
             let message = format!("{transient} {may_have_happened}");
             WitError { kind: ErrorKind::Unavailable, message, transient, may_have_happened }
         };
-        assert!(!not_written(of((true, true))).may_have_happened());
         assert_eq!(flags.map(of).map(Error::from).map(|error| (error.is_transient(), error.may_have_happened())), flags);
     }
 

@@ -18,7 +18,7 @@ pub struct Proxy {
 #[derive(Debug)]
 struct Network(Mutex<State>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     /// The port to which new connections are forwarded.
     behind: u16,
@@ -27,6 +27,9 @@ struct State {
     pace: Duration,
     /// How long bytes take in each direction.
     delay: Duration,
+    round_trips: usize,
+    /// Whether the last bytes were those of a client.
+    is_sending: bool,
 }
 
 /// A connection through the proxy.
@@ -55,8 +58,7 @@ impl Proxy {
     /// If the address is not free.
     pub fn start_at(address: SocketAddr, behind: u16) -> Result<Self> {
         let listener = TcpListener::bind(address)?;
-        let network =
-            Arc::new(Network(Mutex::new(State { behind, lines: Vec::new(), pace: Duration::ZERO, delay: Duration::ZERO })));
+        let network = Arc::new(Network(Mutex::new(State { behind, ..State::default() })));
         let (port, accepting) = (listener.local_addr()?.port(), network.clone());
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
@@ -111,6 +113,12 @@ impl Proxy {
     #[must_use]
     pub fn bytes_sent(&self) -> usize {
         self.network.state().lines.iter().map(|line| line.sent.len()).sum()
+    }
+
+    /// How often clients have sent again after a reply. With a [delay](Proxy::delay), the requests of one pipeline count once.
+    #[must_use]
+    pub fn round_trips(&self) -> usize {
+        self.network.state().round_trips
     }
 
     /// Stops forwarding on all connections over which a client has sent this text, as if the other end had disappeared. New
@@ -186,7 +194,10 @@ impl Network {
 
     /// Records the client's bytes, and returns whether to forward them.
     fn forwards(&self, number: usize, bytes: &[u8], sends: bool) -> bool {
-        let line = &mut self.state().lines[number];
+        let mut state = self.state();
+        state.round_trips += usize::from(sends && !state.is_sending);
+        state.is_sending = sends;
+        let line = &mut state.lines[number];
         if line.silent || line.loses_replies && !sends {
             return false;
         }

@@ -26,7 +26,7 @@ impl OwnWorld {
             let used =
                 platform.resolve.package_names.keys().find(|package| package.namespace == "bellwether" && package.name == "sync");
             let imports =
-                used.map_or_else(|| "bellwether:sync/imports@1.2.0".to_owned(), |package| package.interface_id("imports"));
+                used.map_or_else(|| "bellwether:sync/imports@1.3.0".to_owned(), |package| package.interface_id("imports"));
             lines.push(format!("include {imports};"));
             let mut packages = platform.resolve.packages.iter().map(|(_, package)| package);
             match packages.find(|package| package.name.namespace == "wasi" && package.name.name == "config") {

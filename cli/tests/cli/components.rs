@@ -26,7 +26,7 @@ fn inspect_describes_a_guest_and_a_stage() {
     let stage = bellwether_tests::component("example-lz4").unwrap();
     let (status, info) = inspect(&stage);
     assert_eq!((status, &info["kind"], &info["stages"]), (0, &json!("stage"), &json!(["compressor"])));
-    assert_eq!((&info["language"], &info["contracts"]), (&json!("Rust"), &json!(["bellwether:core@1.2.0"])));
+    assert_eq!((&info["language"], &info["contracts"]), (&json!("Rust"), &json!(["bellwether:core@1.3.0"])));
 
     let (status, info) = inspect(&bellwether_tests::component("test-probe").unwrap());
     assert_eq!((status, &info["kind"], &info["asynchronous"]), (0, &json!("guest"), &json!(true)));

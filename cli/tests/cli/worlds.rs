@@ -81,6 +81,25 @@ fn world_is_read_as_people_save_it() {
 }
 
 #[test]
+fn world_can_be_a_binary_package() {
+    let mut resolve = wit_bindgen_core::wit_parser::Resolve::default();
+    resolve.push_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/wit/sync")).unwrap();
+    resolve.push_source("money.wit", "package my:money; interface types { type cents = u32; }").unwrap();
+    let uses = "import bellwether:sync/lock@1.3.0; use my:money/types.{cents}; export";
+    let package = resolve.push_source("shop.wit", &SHOP.replace("export", uses).replace("u32", "cents")).unwrap();
+    let binary = wit_component::encode(&resolve, package).unwrap();
+    let (files, plugin) =
+        (folder(&[("shop.wasm", &binary), ("cut.wasm", &binary[..binary.len() / 2])]), built("example-tickets"));
+    assert!(run_in(&files, &["check", &plugin, "--world", "shop.wasm"]).ok().contains("problems  0"));
+    run_in(&files, &["new", "plugin", "new", "--language", "python", "--world", "shop.wasm"]).ok();
+    run_in(&files, &["check", &plugin, "--world", "new/wit"]).ok();
+    for (world, problem) in [("cut.wasm", "is no binary package"), (&plugin, "is a built component")] {
+        let refused = run_in(&files, &["check", &plugin, "--world", world]);
+        assert!(refused.status != 0 && refused.stderr.contains(problem), "{refused:?}");
+    }
+}
+
+#[test]
 fn world_of_any_name_gets_locks_and_caches() {
     let world = "package local:plugin; world %stream { use bellwether:sync/types@1.0.0.{error}; export sell: func() -> result<_, error>; }";
     let files = folder(&[("shop.wit", world.as_bytes())]);

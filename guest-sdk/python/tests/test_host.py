@@ -25,7 +25,7 @@ GUEST = Path(__file__).with_name("guest")
 SDK = Path(__file__).parents[1]
 ROOT = SDK.parents[1]
 # The versions that a world can include, and their files.
-CONTRACTS = {"1.2.0": "wit/sync", "1.1.0": "wit/previous/1.1.0/sync", "1.0.0": "wit/previous/1.0.0/sync", "0.2.1": "wit/previous/0.2.1/sync"}
+CONTRACTS = {"1.3.0": "wit/sync"} | {version: f"wit/previous/{version}/sync" for version in ("1.1.0", "1.0.0", "0.2.1")}
 
 pytestmark = pytest.mark.skipif(not BELLWETHER, reason="set BELLWETHER to the path of the program")
 
@@ -108,7 +108,7 @@ def build(folder, *options):
 @pytest.fixture(scope="module")
 def new_component(tmp_path_factory):
     folder = tmp_path_factory.mktemp("new")
-    create_project(folder, "1.2.0")
+    create_project(folder, "1.3.0")
     files = {
         ".env": "",
         ".gitignore": "*.css\n*.csv\n",
@@ -147,7 +147,7 @@ def component_of_1_1(tmp_path_factory):
 @pytest.fixture(scope="module")
 def comparing_component(comparison, tmp_path_factory):
     folder = tmp_path_factory.mktemp("comparing")
-    create_project(folder, "1.2.0")
+    create_project(folder, "1.3.0")
     shutil.copytree(comparison, folder, dirs_exist_ok=True)
     world = folder / "wit/world.wit"
     world.write_text(re.sub(r".*wasi:http.*\n", "", world.read_text()))
@@ -477,7 +477,7 @@ def test_reference_lists_the_tested_differences_from_cpython():
 @pytest.fixture(scope="module")
 def warmed_component(tmp_path_factory):
     folder = tmp_path_factory.mktemp("warmed")
-    create_project(folder, "1.2.0")
+    create_project(folder, "1.3.0")
     shutil.copy(GUEST.with_name("warmed") / "app.py", folder)
     world = folder / "wit/world.wit"
     world.write_text(re.sub(r".*wasi:cli.*\n", "", world.read_text()))

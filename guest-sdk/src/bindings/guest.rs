@@ -271,7 +271,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]extension"]
                         fn drop(_: i32);
@@ -346,7 +346,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]lock"]
                         fn drop(_: i32);
@@ -386,7 +386,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]guard"]
                         fn drop(_: i32);
@@ -667,7 +667,7 @@ pub mod bellwether {
                         };
                         let ptr13 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                         unsafe extern "C" {
                             #[link_name = "[static]lock.open"]
                             fn wit_import14(_: *mut u8, _: *mut u8);
@@ -773,7 +773,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.acquire"]
                                     fn call(_: i32, _: i32, _: i64, _: *mut u8) -> i32;
@@ -945,7 +945,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.available"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1082,7 +1082,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.adopt"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -1208,7 +1208,7 @@ pub mod bellwether {
                 pub fn fence(&self) -> u64 {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                         unsafe extern "C" {
                             #[link_name = "[method]guard.fence"]
                             fn wit_import0(_: i32) -> i64;
@@ -1260,7 +1260,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.extend"]
                                     fn call(_: i32, _: i64, _: *mut u8) -> i32;
@@ -1393,7 +1393,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.renew"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1528,7 +1528,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.remaining"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1666,7 +1666,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.lost"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1793,7 +1793,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.release"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1922,7 +1922,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.hand-over"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -2049,6 +2049,7 @@ pub mod bellwether {
             pub type Wait = super::super::super::bellwether::core::types::Wait;
             pub type Expiry = super::super::super::bellwether::core::types::Expiry;
             pub type Error = super::super::super::bellwether::core::types::Error;
+            pub type Guard = super::super::super::bellwether::core::lock::Guard;
             /// Which identity, serializer or compressor a cache uses.
             #[derive(Clone)]
             pub enum Stage {
@@ -2140,7 +2141,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]extension"]
                         fn drop(_: i32);
@@ -2456,7 +2457,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]vacancy"]
                         fn drop(_: i32);
@@ -2603,7 +2604,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]revision"]
                         fn drop(_: i32);
@@ -2798,7 +2799,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]cache"]
                         fn drop(_: i32);
@@ -2860,7 +2861,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][static]vacancy.fill"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3284,7 +3285,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]vacancy.fail"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3465,8 +3466,7 @@ pub mod bellwether {
                 /// the platform's time for an update is over, the call is `unavailable`. Every result except `conflict` ends the revision, and a
                 /// further call is `invalid`.
                 ///
-                /// A write is never sent twice. After an error without `may-have-happened`, the entry was not changed. The holder of a lock calls
-                /// `guard.remaining` before each commit, and then never replaces the value of a later holder.
+                /// A write is never sent twice. After an error without `may-have-happened`, the entry was not changed.
                 #[allow(async_fn_in_trait)]
                 pub async fn commit(
                     &self,
@@ -3503,7 +3503,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]revision.commit"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3820,6 +3820,27 @@ pub mod bellwether {
                     }
                 }
             }
+            impl Revision {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Has each further commit check this lock, so that it never replaces the value of a later holder. A commit is `not-held` once
+                /// the lock is lost, or its guard is released or dropped. A second call replaces the guard. Does not access the store.
+                #[allow(async_fn_in_trait)]
+                pub fn require_held(&self, guard: &Guard) -> () {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                        unsafe extern "C" {
+                            #[link_name = "[method]revision.require-held"]
+                            fn wit_import0(_: i32, _: i32);
+                        }
+                        #[cfg(not(target_arch = "wasm32"))]
+                        unsafe extern "C" fn wit_import0(_: i32, _: i32) {
+                            unreachable!()
+                        }
+                        wit_import0((self).handle() as i32, (guard).handle() as i32);
+                    }
+                }
+            }
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
                 /// Checks the arguments. Does not access the store.
@@ -4018,7 +4039,7 @@ pub mod bellwether {
                         };
                         let ptr9 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                         unsafe extern "C" {
                             #[link_name = "[static]cache.open"]
                             fn wit_import10(_: *mut u8, _: *mut u8);
@@ -4090,7 +4111,7 @@ pub mod bellwether {
                 pub fn value_form(&self) -> ValueForm {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                         unsafe extern "C" {
                             #[link_name = "[method]cache.value-form"]
                             fn wit_import0(_: i32) -> i32;
@@ -4156,7 +4177,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.get"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -4583,7 +4604,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.lookup"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5116,7 +5137,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.set"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5588,7 +5609,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.ttl"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5937,7 +5958,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -6252,7 +6273,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete-pattern"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -6401,7 +6422,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.clear"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -6533,7 +6554,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.invalidate-tag"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -6697,7 +6718,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.revise"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -6983,7 +7004,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.take"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -7203,7 +7224,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.apply"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -7656,7 +7677,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.limit"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -8157,18 +8178,18 @@ macro_rules! __export_guest_impl {
         exports::wasi::cli::run::__export_wasi_cli_run_0_3_0_cabi!($ty with_types_in
         $($path_to_types_root)*:: exports::wasi::cli::run); const _ : () = {
         #[rustfmt::skip] #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
-        "component-type:wit-bindgen:0.61.1:bellwether:core@1.2.0:guest:imports and exports")]
+        "component-type:wit-bindgen:0.61.1:bellwether:core@1.3.0:guest:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3786] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3871] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xce\x1c\x01A\x02\x01\
-A\x0d\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa3\x1d\x01A\x02\x01\
+A\x0e\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.2.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.3.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -8188,66 +8209,68 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.2.0\x05\x05\x02\x03\0\0\x04cbor\x01B\x8a\x01\
-\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04\
-cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\
-\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07\
-default\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0a\x01r\x02\x0cher\
-d-timeout\x01\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0c\x01q\x03\x07\
-default\0\0\x03off\0\0\x02on\x01\x0d\0\x04\0\x04herd\x03\0\x0e\x04\0\x09extensio\
-n\x03\x01\x01ks\x01h\x10\x01k\x12\x01r\x07\x07version\x11\x06expire\x07\x04herd\x0f\
-\x08identity\x0b\x0aserializer\x0b\x0acompressor\x0b\x09extension\x13\x04\0\x07o\
-ptions\x03\0\x14\x01k\x03\x01r\x03\x07content\x16\x06joined\x7f\x09extension\x13\
-\x04\0\x0bget-options\x03\0\x17\x01ps\x01py\x01r\x05\x07content\x16\x04wait\x05\x04\
-tags\x19\x0aunreadable\x1a\x09extension\x13\x04\0\x0elookup-options\x03\0\x1b\x01\
-k\x01\x01r\x04\x07content\x16\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0b\
-set-options\x03\0\x1e\x01r\x03\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0c\
-fill-options\x03\0\x20\x01r\x02\x07content\x16\x09extension\x13\x04\0\x0dentry-o\
-ptions\x03\0\"\x01m\x03\x03any\x04json\x05bytes\x04\0\x0avalue-form\x03\0$\x01q\x03\
-\x06absent\0\0\x0apersistent\0\0\x09remaining\x01\x01\0\x04\0\x0ctime-to-live\x03\
-\0&\x01q\x03\x03hit\x01\x03\0\x04miss\0\0\x08deferred\0\0\x04\0\x07reading\x03\0\
-(\x01m\x03\x06stored\x08outdated\x0dwithout-store\x04\0\x07filling\x03\0*\x01r\x02\
-\x08recorded\x7f\x05value\x16\x04\0\x07failure\x03\0,\x04\0\x07vacancy\x03\x01\x01\
-i.\x01q\x04\x03hit\x01\x03\0\x06vacant\x01/\0\x04busy\0\0\x06failed\x01s\0\x04\0\
-\x07outcome\x03\00\x01q\x05\x04keep\0\0\x03set\x01\x03\0\x06delete\0\0\x05touch\0\
-\0\x09increment\x01x\0\x04\0\x06change\x03\02\x01r\x03\x06expire\x1d\x04tags\x19\
-\x09extension\x13\x04\0\x0ecommit-options\x03\04\x01q\x03\x04done\0\0\x03sum\x01\
-x\0\x08conflict\x01\x16\0\x04\0\x0ecommit-outcome\x03\06\x04\0\x08revision\x03\x01\
-\x01r\x03\x05county\x06period\x01\x08capacityy\x04\0\x04rate\x03\09\x01k:\x01r\x02\
-\x04rate;\x09extension\x13\x04\0\x0ctake-options\x03\0<\x01r\x03\x07allowed\x7f\x09\
-remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x01q\x03\x05touch\0\0\x09\
-increment\x01x\0\x0dset-if-absent\x01\x03\0\x04\0\x09operation\x03\0@\x01q\x03\x04\
-done\0\0\x03sum\x01x\0\x07skipped\0\0\x04\0\x07applied\x03\0B\x01q\x03\x04take\x01\
-y\0\x04peek\x01y\0\x05reset\0\0\x04\0\x0climit-action\x03\0D\x01r\x02\x08decisio\
-n?\x0afull-after\x01\x04\0\x0dlimit-outcome\x03\0F\x04\0\x05cache\x03\x01\x01h.\x01\
-o\x02\xc9\0\x03\x01p\xca\0\x01j\x01+\x01\x09\x01p\xcc\0\x01j\x01\xcd\0\x01\x09\x01\
-C\x02\x06values\xcb\0\x07options!\0\xce\0\x04\0\x14[static]vacancy.fill\x01O\x01\
-j\x01-\x01\x09\x01C\x03\x04self\xc9\0\x03whys\x05pause\x1d\0\xd0\0\x04\0\x14[met\
-hod]vacancy.fail\x01Q\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xd2\0\x06change3\x07\
-options5\0\xd3\0\x04\0\x17[method]revision.commit\x01T\x01iH\x01j\x01\xd5\0\x01\x09\
-\x01@\x02\x04names\x07options\x15\0\xd6\0\x04\0\x12[static]cache.open\x01W\x01hH\
-\x01@\x01\x04self\xd8\0\0%\x04\0\x18[method]cache.value-form\x01Y\x01j\x01)\x01\x09\
-\x01p\xda\0\x01j\x01\xdb\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options\
-\x18\0\xdc\0\x04\0\x11[method]cache.get\x01]\x01p1\x01j\x01\xde\0\x01\x09\x01C\x03\
-\x04self\xd8\0\x04keys\x19\x07options\x1c\0\xdf\0\x04\0\x14[method]cache.lookup\x01\
-`\x01o\x02s\x03\x01p\xe1\0\x01p\x7f\x01j\x01\xe3\0\x01\x09\x01C\x03\x04self\xd8\0\
-\x07entries\xe2\0\x07options\x1f\0\xe4\0\x04\0\x11[method]cache.set\x01e\x01p'\x01\
-j\x01\xe6\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options#\0\xe7\0\x04\0\
-\x11[method]cache.ttl\x01h\x01j\x01w\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07\
-options#\0\xe9\0\x04\0\x14[method]cache.delete\x01j\x01C\x02\x04self\xd8\0\x07pa\
-tterns\0\xe9\0\x04\0\x1c[method]cache.delete-pattern\x01k\x01C\x01\x04self\xd8\0\
-\0\xe9\0\x04\0\x13[method]cache.clear\x01l\x01j\x01\x7f\x01\x09\x01C\x02\x04self\
-\xd8\0\x03tags\0\xed\0\x04\0\x1c[method]cache.invalidate-tag\x01n\x01i8\x01o\x02\
-\x16\xef\0\x01j\x01\xf0\0\x01\x09\x01C\x03\x04self\xd8\0\x03keys\x07options#\0\xf1\
-\0\x04\0\x14[method]cache.revise\x01r\x01j\x01?\x01\x09\x01C\x04\x04self\xd8\0\x03\
-keys\x04costy\x07options=\0\xf3\0\x04\0\x12[method]cache.take\x01t\x01j\x01\xc3\0\
-\x01\x09\x01C\x04\x04self\xd8\0\x03keys\x09operation\xc1\0\x07options\x1f\0\xf5\0\
-\x04\0\x13[method]cache.apply\x01v\x01j\x01\xc7\0\x01\x09\x01C\x04\x04self\xd8\0\
-\x03keys\x06action\xc5\0\x07options=\0\xf7\0\x04\0\x13[method]cache.limit\x01x\x03\
-\0\x1bbellwether:core/cache@1.2.0\x05\x07\x01B\x03\x01j\0\0\x01C\0\0\0\x04\0\x03\
-run\x01\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x08\x04\0\x1bbellwether:core/guest@1\
-.2.0\x04\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\
-\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+\x01.\x03\0\x1abellwether:core/lock@1.3.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
+\x05guard\x01B\x8f\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
+\x02\x01\x06\x04\0\x04cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\
+\x02\x03\x02\x01\x03\x04\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05erro\
+r\x03\0\x08\x02\x03\x02\x01\x07\x04\0\x05guard\x03\0\x0a\x01q\x03\x07default\0\0\
+\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0c\x01r\x02\x0cherd-timeout\x01\
+\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0e\x01q\x03\x07default\0\0\x03\
+off\0\0\x02on\x01\x0f\0\x04\0\x04herd\x03\0\x10\x04\0\x09extension\x03\x01\x01ks\
+\x01h\x12\x01k\x14\x01r\x07\x07version\x13\x06expire\x07\x04herd\x11\x08identity\
+\x0d\x0aserializer\x0d\x0acompressor\x0d\x09extension\x15\x04\0\x07options\x03\0\
+\x16\x01k\x03\x01r\x03\x07content\x18\x06joined\x7f\x09extension\x15\x04\0\x0bge\
+t-options\x03\0\x19\x01ps\x01py\x01r\x05\x07content\x18\x04wait\x05\x04tags\x1b\x0a\
+unreadable\x1c\x09extension\x15\x04\0\x0elookup-options\x03\0\x1d\x01k\x01\x01r\x04\
+\x07content\x18\x06expire\x1f\x04tags\x1b\x09extension\x15\x04\0\x0bset-options\x03\
+\0\x20\x01r\x03\x06expire\x1f\x04tags\x1b\x09extension\x15\x04\0\x0cfill-options\
+\x03\0\"\x01r\x02\x07content\x18\x09extension\x15\x04\0\x0dentry-options\x03\0$\x01\
+m\x03\x03any\x04json\x05bytes\x04\0\x0avalue-form\x03\0&\x01q\x03\x06absent\0\0\x0a\
+persistent\0\0\x09remaining\x01\x01\0\x04\0\x0ctime-to-live\x03\0(\x01q\x03\x03h\
+it\x01\x03\0\x04miss\0\0\x08deferred\0\0\x04\0\x07reading\x03\0*\x01m\x03\x06sto\
+red\x08outdated\x0dwithout-store\x04\0\x07filling\x03\0,\x01r\x02\x08recorded\x7f\
+\x05value\x18\x04\0\x07failure\x03\0.\x04\0\x07vacancy\x03\x01\x01i0\x01q\x04\x03\
+hit\x01\x03\0\x06vacant\x011\0\x04busy\0\0\x06failed\x01s\0\x04\0\x07outcome\x03\
+\02\x01q\x05\x04keep\0\0\x03set\x01\x03\0\x06delete\0\0\x05touch\0\0\x09incremen\
+t\x01x\0\x04\0\x06change\x03\04\x01r\x03\x06expire\x1f\x04tags\x1b\x09extension\x15\
+\x04\0\x0ecommit-options\x03\06\x01q\x03\x04done\0\0\x03sum\x01x\0\x08conflict\x01\
+\x18\0\x04\0\x0ecommit-outcome\x03\08\x04\0\x08revision\x03\x01\x01r\x03\x05coun\
+ty\x06period\x01\x08capacityy\x04\0\x04rate\x03\0;\x01k<\x01r\x02\x04rate=\x09ex\
+tension\x15\x04\0\x0ctake-options\x03\0>\x01r\x03\x07allowed\x7f\x09remainingy\x0b\
+retry-after\x01\x04\0\x08decision\x03\0@\x01q\x03\x05touch\0\0\x09increment\x01x\
+\0\x0dset-if-absent\x01\x03\0\x04\0\x09operation\x03\0B\x01q\x03\x04done\0\0\x03\
+sum\x01x\0\x07skipped\0\0\x04\0\x07applied\x03\0D\x01q\x03\x04take\x01y\0\x04pee\
+k\x01y\0\x05reset\0\0\x04\0\x0climit-action\x03\0F\x01r\x02\x08decision\xc1\0\x0a\
+full-after\x01\x04\0\x0dlimit-outcome\x03\0H\x04\0\x05cache\x03\x01\x01h0\x01o\x02\
+\xcb\0\x03\x01p\xcc\0\x01j\x01-\x01\x09\x01p\xce\0\x01j\x01\xcf\0\x01\x09\x01C\x02\
+\x06values\xcd\0\x07options#\0\xd0\0\x04\0\x14[static]vacancy.fill\x01Q\x01j\x01\
+/\x01\x09\x01C\x03\x04self\xcb\0\x03whys\x05pause\x1f\0\xd2\0\x04\0\x14[method]v\
+acancy.fail\x01S\x01h:\x01j\x019\x01\x09\x01C\x03\x04self\xd4\0\x06change5\x07op\
+tions7\0\xd5\0\x04\0\x17[method]revision.commit\x01V\x01h\x0b\x01@\x02\x04self\xd4\
+\0\x05guard\xd7\0\x01\0\x04\0\x1d[method]revision.require-held\x01X\x01iJ\x01j\x01\
+\xd9\0\x01\x09\x01@\x02\x04names\x07options\x17\0\xda\0\x04\0\x12[static]cache.o\
+pen\x01[\x01hJ\x01@\x01\x04self\xdc\0\0'\x04\0\x18[method]cache.value-form\x01]\x01\
+j\x01+\x01\x09\x01p\xde\0\x01j\x01\xdf\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\
+\x07options\x1a\0\xe0\0\x04\0\x11[method]cache.get\x01a\x01p3\x01j\x01\xe2\0\x01\
+\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe3\0\x04\0\x14[method]\
+cache.lookup\x01d\x01o\x02s\x03\x01p\xe5\0\x01p\x7f\x01j\x01\xe7\0\x01\x09\x01C\x03\
+\x04self\xdc\0\x07entries\xe6\0\x07options!\0\xe8\0\x04\0\x11[method]cache.set\x01\
+i\x01p)\x01j\x01\xea\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xeb\
+\0\x04\0\x11[method]cache.ttl\x01l\x01j\x01w\x01\x09\x01C\x03\x04self\xdc\0\x04k\
+eys\x1b\x07options%\0\xed\0\x04\0\x14[method]cache.delete\x01n\x01C\x02\x04self\xdc\
+\0\x07patterns\0\xed\0\x04\0\x1c[method]cache.delete-pattern\x01o\x01C\x01\x04se\
+lf\xdc\0\0\xed\0\x04\0\x13[method]cache.clear\x01p\x01j\x01\x7f\x01\x09\x01C\x02\
+\x04self\xdc\0\x03tags\0\xf1\0\x04\0\x1c[method]cache.invalidate-tag\x01r\x01i:\x01\
+o\x02\x18\xf3\0\x01j\x01\xf4\0\x01\x09\x01C\x03\x04self\xdc\0\x03keys\x07options\
+%\0\xf5\0\x04\0\x14[method]cache.revise\x01v\x01j\x01\xc1\0\x01\x09\x01C\x04\x04\
+self\xdc\0\x03keys\x04costy\x07options?\0\xf7\0\x04\0\x12[method]cache.take\x01x\
+\x01j\x01\xc5\0\x01\x09\x01C\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07opt\
+ions!\0\xf9\0\x04\0\x13[method]cache.apply\x01z\x01j\x01\xc9\0\x01\x09\x01C\x04\x04\
+self\xdc\0\x03keys\x06action\xc7\0\x07options?\0\xfb\0\x04\0\x13[method]cache.li\
+mit\x01|\x03\0\x1bbellwether:core/cache@1.3.0\x05\x08\x01B\x03\x01j\0\0\x01C\0\0\
+\0\x04\0\x03run\x01\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x09\x04\0\x1bbellwether:\
+core/guest@1.3.0\x04\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cpro\
+cessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }
@@ -8256,19 +8279,19 @@ pub use __export_guest_impl as export_guest;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.2.0:guest-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.3.0:guest-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3807] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc3\x1c\x01A\x02\x01\
-A\x0b\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3892] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x98\x1d\x01A\x02\x01\
+A\x0c\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.2.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.3.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -8288,66 +8311,68 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.2.0\x05\x05\x02\x03\0\0\x04cbor\x01B\x8a\x01\
-\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04\
-cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\
-\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07\
-default\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0a\x01r\x02\x0cher\
-d-timeout\x01\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0c\x01q\x03\x07\
-default\0\0\x03off\0\0\x02on\x01\x0d\0\x04\0\x04herd\x03\0\x0e\x04\0\x09extensio\
-n\x03\x01\x01ks\x01h\x10\x01k\x12\x01r\x07\x07version\x11\x06expire\x07\x04herd\x0f\
-\x08identity\x0b\x0aserializer\x0b\x0acompressor\x0b\x09extension\x13\x04\0\x07o\
-ptions\x03\0\x14\x01k\x03\x01r\x03\x07content\x16\x06joined\x7f\x09extension\x13\
-\x04\0\x0bget-options\x03\0\x17\x01ps\x01py\x01r\x05\x07content\x16\x04wait\x05\x04\
-tags\x19\x0aunreadable\x1a\x09extension\x13\x04\0\x0elookup-options\x03\0\x1b\x01\
-k\x01\x01r\x04\x07content\x16\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0b\
-set-options\x03\0\x1e\x01r\x03\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0c\
-fill-options\x03\0\x20\x01r\x02\x07content\x16\x09extension\x13\x04\0\x0dentry-o\
-ptions\x03\0\"\x01m\x03\x03any\x04json\x05bytes\x04\0\x0avalue-form\x03\0$\x01q\x03\
-\x06absent\0\0\x0apersistent\0\0\x09remaining\x01\x01\0\x04\0\x0ctime-to-live\x03\
-\0&\x01q\x03\x03hit\x01\x03\0\x04miss\0\0\x08deferred\0\0\x04\0\x07reading\x03\0\
-(\x01m\x03\x06stored\x08outdated\x0dwithout-store\x04\0\x07filling\x03\0*\x01r\x02\
-\x08recorded\x7f\x05value\x16\x04\0\x07failure\x03\0,\x04\0\x07vacancy\x03\x01\x01\
-i.\x01q\x04\x03hit\x01\x03\0\x06vacant\x01/\0\x04busy\0\0\x06failed\x01s\0\x04\0\
-\x07outcome\x03\00\x01q\x05\x04keep\0\0\x03set\x01\x03\0\x06delete\0\0\x05touch\0\
-\0\x09increment\x01x\0\x04\0\x06change\x03\02\x01r\x03\x06expire\x1d\x04tags\x19\
-\x09extension\x13\x04\0\x0ecommit-options\x03\04\x01q\x03\x04done\0\0\x03sum\x01\
-x\0\x08conflict\x01\x16\0\x04\0\x0ecommit-outcome\x03\06\x04\0\x08revision\x03\x01\
-\x01r\x03\x05county\x06period\x01\x08capacityy\x04\0\x04rate\x03\09\x01k:\x01r\x02\
-\x04rate;\x09extension\x13\x04\0\x0ctake-options\x03\0<\x01r\x03\x07allowed\x7f\x09\
-remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x01q\x03\x05touch\0\0\x09\
-increment\x01x\0\x0dset-if-absent\x01\x03\0\x04\0\x09operation\x03\0@\x01q\x03\x04\
-done\0\0\x03sum\x01x\0\x07skipped\0\0\x04\0\x07applied\x03\0B\x01q\x03\x04take\x01\
-y\0\x04peek\x01y\0\x05reset\0\0\x04\0\x0climit-action\x03\0D\x01r\x02\x08decisio\
-n?\x0afull-after\x01\x04\0\x0dlimit-outcome\x03\0F\x04\0\x05cache\x03\x01\x01h.\x01\
-o\x02\xc9\0\x03\x01p\xca\0\x01j\x01+\x01\x09\x01p\xcc\0\x01j\x01\xcd\0\x01\x09\x01\
-C\x02\x06values\xcb\0\x07options!\0\xce\0\x04\0\x14[static]vacancy.fill\x01O\x01\
-j\x01-\x01\x09\x01C\x03\x04self\xc9\0\x03whys\x05pause\x1d\0\xd0\0\x04\0\x14[met\
-hod]vacancy.fail\x01Q\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xd2\0\x06change3\x07\
-options5\0\xd3\0\x04\0\x17[method]revision.commit\x01T\x01iH\x01j\x01\xd5\0\x01\x09\
-\x01@\x02\x04names\x07options\x15\0\xd6\0\x04\0\x12[static]cache.open\x01W\x01hH\
-\x01@\x01\x04self\xd8\0\0%\x04\0\x18[method]cache.value-form\x01Y\x01j\x01)\x01\x09\
-\x01p\xda\0\x01j\x01\xdb\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options\
-\x18\0\xdc\0\x04\0\x11[method]cache.get\x01]\x01p1\x01j\x01\xde\0\x01\x09\x01C\x03\
-\x04self\xd8\0\x04keys\x19\x07options\x1c\0\xdf\0\x04\0\x14[method]cache.lookup\x01\
-`\x01o\x02s\x03\x01p\xe1\0\x01p\x7f\x01j\x01\xe3\0\x01\x09\x01C\x03\x04self\xd8\0\
-\x07entries\xe2\0\x07options\x1f\0\xe4\0\x04\0\x11[method]cache.set\x01e\x01p'\x01\
-j\x01\xe6\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options#\0\xe7\0\x04\0\
-\x11[method]cache.ttl\x01h\x01j\x01w\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07\
-options#\0\xe9\0\x04\0\x14[method]cache.delete\x01j\x01C\x02\x04self\xd8\0\x07pa\
-tterns\0\xe9\0\x04\0\x1c[method]cache.delete-pattern\x01k\x01C\x01\x04self\xd8\0\
-\0\xe9\0\x04\0\x13[method]cache.clear\x01l\x01j\x01\x7f\x01\x09\x01C\x02\x04self\
-\xd8\0\x03tags\0\xed\0\x04\0\x1c[method]cache.invalidate-tag\x01n\x01i8\x01o\x02\
-\x16\xef\0\x01j\x01\xf0\0\x01\x09\x01C\x03\x04self\xd8\0\x03keys\x07options#\0\xf1\
-\0\x04\0\x14[method]cache.revise\x01r\x01j\x01?\x01\x09\x01C\x04\x04self\xd8\0\x03\
-keys\x04costy\x07options=\0\xf3\0\x04\0\x12[method]cache.take\x01t\x01j\x01\xc3\0\
-\x01\x09\x01C\x04\x04self\xd8\0\x03keys\x09operation\xc1\0\x07options\x1f\0\xf5\0\
-\x04\0\x13[method]cache.apply\x01v\x01j\x01\xc7\0\x01\x09\x01C\x04\x04self\xd8\0\
-\x03keys\x06action\xc5\0\x07options=\0\xf7\0\x04\0\x13[method]cache.limit\x01x\x03\
-\0\x1bbellwether:core/cache@1.2.0\x05\x07\x04\0;bellwether:core/guest-with-all-o\
-f-its-exports-removed@1.2.0\x04\0\x0b+\x01\0%guest-with-all-of-its-exports-remov\
-ed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10\
-wit-bindgen-rust\x060.61.1";
+\x01.\x03\0\x1abellwether:core/lock@1.3.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
+\x05guard\x01B\x8f\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
+\x02\x01\x06\x04\0\x04cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\
+\x02\x03\x02\x01\x03\x04\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05erro\
+r\x03\0\x08\x02\x03\x02\x01\x07\x04\0\x05guard\x03\0\x0a\x01q\x03\x07default\0\0\
+\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0c\x01r\x02\x0cherd-timeout\x01\
+\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0e\x01q\x03\x07default\0\0\x03\
+off\0\0\x02on\x01\x0f\0\x04\0\x04herd\x03\0\x10\x04\0\x09extension\x03\x01\x01ks\
+\x01h\x12\x01k\x14\x01r\x07\x07version\x13\x06expire\x07\x04herd\x11\x08identity\
+\x0d\x0aserializer\x0d\x0acompressor\x0d\x09extension\x15\x04\0\x07options\x03\0\
+\x16\x01k\x03\x01r\x03\x07content\x18\x06joined\x7f\x09extension\x15\x04\0\x0bge\
+t-options\x03\0\x19\x01ps\x01py\x01r\x05\x07content\x18\x04wait\x05\x04tags\x1b\x0a\
+unreadable\x1c\x09extension\x15\x04\0\x0elookup-options\x03\0\x1d\x01k\x01\x01r\x04\
+\x07content\x18\x06expire\x1f\x04tags\x1b\x09extension\x15\x04\0\x0bset-options\x03\
+\0\x20\x01r\x03\x06expire\x1f\x04tags\x1b\x09extension\x15\x04\0\x0cfill-options\
+\x03\0\"\x01r\x02\x07content\x18\x09extension\x15\x04\0\x0dentry-options\x03\0$\x01\
+m\x03\x03any\x04json\x05bytes\x04\0\x0avalue-form\x03\0&\x01q\x03\x06absent\0\0\x0a\
+persistent\0\0\x09remaining\x01\x01\0\x04\0\x0ctime-to-live\x03\0(\x01q\x03\x03h\
+it\x01\x03\0\x04miss\0\0\x08deferred\0\0\x04\0\x07reading\x03\0*\x01m\x03\x06sto\
+red\x08outdated\x0dwithout-store\x04\0\x07filling\x03\0,\x01r\x02\x08recorded\x7f\
+\x05value\x18\x04\0\x07failure\x03\0.\x04\0\x07vacancy\x03\x01\x01i0\x01q\x04\x03\
+hit\x01\x03\0\x06vacant\x011\0\x04busy\0\0\x06failed\x01s\0\x04\0\x07outcome\x03\
+\02\x01q\x05\x04keep\0\0\x03set\x01\x03\0\x06delete\0\0\x05touch\0\0\x09incremen\
+t\x01x\0\x04\0\x06change\x03\04\x01r\x03\x06expire\x1f\x04tags\x1b\x09extension\x15\
+\x04\0\x0ecommit-options\x03\06\x01q\x03\x04done\0\0\x03sum\x01x\0\x08conflict\x01\
+\x18\0\x04\0\x0ecommit-outcome\x03\08\x04\0\x08revision\x03\x01\x01r\x03\x05coun\
+ty\x06period\x01\x08capacityy\x04\0\x04rate\x03\0;\x01k<\x01r\x02\x04rate=\x09ex\
+tension\x15\x04\0\x0ctake-options\x03\0>\x01r\x03\x07allowed\x7f\x09remainingy\x0b\
+retry-after\x01\x04\0\x08decision\x03\0@\x01q\x03\x05touch\0\0\x09increment\x01x\
+\0\x0dset-if-absent\x01\x03\0\x04\0\x09operation\x03\0B\x01q\x03\x04done\0\0\x03\
+sum\x01x\0\x07skipped\0\0\x04\0\x07applied\x03\0D\x01q\x03\x04take\x01y\0\x04pee\
+k\x01y\0\x05reset\0\0\x04\0\x0climit-action\x03\0F\x01r\x02\x08decision\xc1\0\x0a\
+full-after\x01\x04\0\x0dlimit-outcome\x03\0H\x04\0\x05cache\x03\x01\x01h0\x01o\x02\
+\xcb\0\x03\x01p\xcc\0\x01j\x01-\x01\x09\x01p\xce\0\x01j\x01\xcf\0\x01\x09\x01C\x02\
+\x06values\xcd\0\x07options#\0\xd0\0\x04\0\x14[static]vacancy.fill\x01Q\x01j\x01\
+/\x01\x09\x01C\x03\x04self\xcb\0\x03whys\x05pause\x1f\0\xd2\0\x04\0\x14[method]v\
+acancy.fail\x01S\x01h:\x01j\x019\x01\x09\x01C\x03\x04self\xd4\0\x06change5\x07op\
+tions7\0\xd5\0\x04\0\x17[method]revision.commit\x01V\x01h\x0b\x01@\x02\x04self\xd4\
+\0\x05guard\xd7\0\x01\0\x04\0\x1d[method]revision.require-held\x01X\x01iJ\x01j\x01\
+\xd9\0\x01\x09\x01@\x02\x04names\x07options\x17\0\xda\0\x04\0\x12[static]cache.o\
+pen\x01[\x01hJ\x01@\x01\x04self\xdc\0\0'\x04\0\x18[method]cache.value-form\x01]\x01\
+j\x01+\x01\x09\x01p\xde\0\x01j\x01\xdf\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\
+\x07options\x1a\0\xe0\0\x04\0\x11[method]cache.get\x01a\x01p3\x01j\x01\xe2\0\x01\
+\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe3\0\x04\0\x14[method]\
+cache.lookup\x01d\x01o\x02s\x03\x01p\xe5\0\x01p\x7f\x01j\x01\xe7\0\x01\x09\x01C\x03\
+\x04self\xdc\0\x07entries\xe6\0\x07options!\0\xe8\0\x04\0\x11[method]cache.set\x01\
+i\x01p)\x01j\x01\xea\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xeb\
+\0\x04\0\x11[method]cache.ttl\x01l\x01j\x01w\x01\x09\x01C\x03\x04self\xdc\0\x04k\
+eys\x1b\x07options%\0\xed\0\x04\0\x14[method]cache.delete\x01n\x01C\x02\x04self\xdc\
+\0\x07patterns\0\xed\0\x04\0\x1c[method]cache.delete-pattern\x01o\x01C\x01\x04se\
+lf\xdc\0\0\xed\0\x04\0\x13[method]cache.clear\x01p\x01j\x01\x7f\x01\x09\x01C\x02\
+\x04self\xdc\0\x03tags\0\xf1\0\x04\0\x1c[method]cache.invalidate-tag\x01r\x01i:\x01\
+o\x02\x18\xf3\0\x01j\x01\xf4\0\x01\x09\x01C\x03\x04self\xdc\0\x03keys\x07options\
+%\0\xf5\0\x04\0\x14[method]cache.revise\x01v\x01j\x01\xc1\0\x01\x09\x01C\x04\x04\
+self\xdc\0\x03keys\x04costy\x07options?\0\xf7\0\x04\0\x12[method]cache.take\x01x\
+\x01j\x01\xc5\0\x01\x09\x01C\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07opt\
+ions!\0\xf9\0\x04\0\x13[method]cache.apply\x01z\x01j\x01\xc9\0\x01\x09\x01C\x04\x04\
+self\xdc\0\x03keys\x06action\xc7\0\x07options?\0\xfb\0\x04\0\x13[method]cache.li\
+mit\x01|\x03\0\x1bbellwether:core/cache@1.3.0\x05\x08\x04\0;bellwether:core/gues\
+t-with-all-of-its-exports-removed@1.3.0\x04\0\x0b+\x01\0%guest-with-all-of-its-e\
+xports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x07\
+0.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

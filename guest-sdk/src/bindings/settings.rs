@@ -115,21 +115,21 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[macro_export]
-                macro_rules! __export_bellwether_core_settings_1_2_0_cabi {
+                macro_rules! __export_bellwether_core_settings_1_3_0_cabi {
                     ($ty:ident with_types_in $($path_to_types:tt)*) => {
                         const _ : () = { #[unsafe (export_name =
-                        "bellwether:core/settings@1.2.0#configure")] unsafe extern "C" fn
+                        "bellwether:core/settings@1.3.0#configure")] unsafe extern "C" fn
                         export_configure(arg0 : * mut u8, arg1 : usize,) -> * mut u8 {
                         unsafe { $($path_to_types)*:: _export_configure_cabi::<$ty >
                         (arg0, arg1) } } #[unsafe (export_name =
-                        "cabi_post_bellwether:core/settings@1.2.0#configure")] unsafe
+                        "cabi_post_bellwether:core/settings@1.3.0#configure")] unsafe
                         extern "C" fn _post_return_configure(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_configure::<$ty > (arg0) } }
                         };
                     };
                 }
                 #[doc(hidden)]
-                pub use __export_bellwether_core_settings_1_2_0_cabi;
+                pub use __export_bellwether_core_settings_1_3_0_cabi;
                 #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
                 #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
                 struct _RetArea(
@@ -198,18 +198,18 @@ macro_rules! __export_stage_settings_impl {
     };
     ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
         $($path_to_types_root)*::
-        exports::bellwether::core::settings::__export_bellwether_core_settings_1_2_0_cabi!($ty
+        exports::bellwether::core::settings::__export_bellwether_core_settings_1_3_0_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::bellwether::core::settings);
         const _ : () = { #[rustfmt::skip] #[cfg(target_arch = "wasm32")] #[unsafe
         (link_section =
-        "component-type:wit-bindgen:0.61.1:bellwether:core@1.2.0:stage-settings:imports and exports")]
+        "component-type:wit-bindgen:0.61.1:bellwether:core@1.3.0:stage-settings:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
         __WIT_BINDGEN_COMPONENT_TYPE : [u8; 263] = *
         b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x82\x01\x01A\x02\x01\
 A\x02\x01B\x06\x01p}\x01o\x02s\0\x01p\x01\x01j\0\x01s\x01@\x01\x08settings\x02\0\
-\x03\x04\0\x09configure\x01\x04\x04\0\x1ebellwether:core/settings@1.2.0\x05\0\x04\
-\0$bellwether:core/stage-settings@1.2.0\x04\0\x0b\x14\x01\0\x0estage-settings\x03\
+\x03\x04\0\x09configure\x01\x04\x04\0\x1ebellwether:core/settings@1.3.0\x05\0\x04\
+\0$bellwether:core/stage-settings@1.3.0\x04\0\x0b\x14\x01\0\x0estage-settings\x03\
 \0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
 bindgen-rust\x060.61.1";
         };
@@ -220,13 +220,13 @@ pub use __export_stage_settings_impl as export_stage_settings;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.2.0:stage-settings-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.3.0:stage-settings-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
 pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 243] = *b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07O\x01A\x02\x01A\0\x04\
-\0Dbellwether:core/stage-settings-with-all-of-its-exports-removed@1.2.0\x04\0\x0b\
+\0Dbellwether:core/stage-settings-with-all-of-its-exports-removed@1.3.0\x04\0\x0b\
 4\x01\0.stage-settings-with-all-of-its-exports-removed\x03\0\0\0G\x09producers\x01\
 \x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]

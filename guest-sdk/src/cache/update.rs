@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::super::lock::LockHolder;
 use super::Cache;
-use crate::error::{not_written, unanswered};
+use crate::error::unanswered;
 use crate::imports::asynchronous::{argument, cache as wit, lock};
 use crate::time::millis;
 use crate::{AsChange, Change, Result};
@@ -40,10 +40,10 @@ impl Cache {
         key: impl AsRef<str>,
         function: impl FnMut(Option<T>) -> R,
     ) -> Result<R> {
-        self.update_checked(key.as_ref(), function, async || Ok(())).await
+        self.update_checked(key.as_ref(), function, |_| {}).await
     }
 
-    /// [`Cache::update`] for the only holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
+    /// [`Cache::update`] for the only holder of a lock. It checks the lock after the read, and so never replaces the value of
     /// a later holder.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ impl Cache {
         function: impl FnMut(Option<T>) -> R,
     ) -> Result<R> {
         let guard: &lock::Guard = guard.into().0;
-        self.update_checked(key.as_ref(), function, async || guard.remaining().await.map(drop).map_err(not_written)).await
+        self.update_checked(key.as_ref(), function, |revision| revision.require_held(guard)).await
     }
 
     /// Adds to a counter, and returns the sum. A counter is an entry whose value is an integer. A missing one begins at 0, and gets the
@@ -99,14 +99,15 @@ impl Cache {
         Ok(matches!(applied, wit::Applied::Done))
     }
 
-    /// `check` is a function, so that a guest without locks does not import them.
+    /// `add_check` is a function, so that a guest without locks does not import them.
     async fn update_checked<T: Serialize + DeserializeOwned, R: AsChange<T>>(
         &self,
         key: &str,
         mut function: impl FnMut(Option<T>) -> R,
-        check: impl AsyncFn() -> Result<()>,
+        add_check: impl FnOnce(&wit::Revision),
     ) -> Result<R> {
         let (mut value, revision) = self.revise(key).await?;
+        add_check(&revision);
         loop {
             let (old, original) = value.as_deref().map(|stored| self.format.decode_original(stored)).transpose()?.unzip();
             let result = function(old);
@@ -118,7 +119,6 @@ impl Cache {
                 Change::Delete => (wit::Change::Delete, None),
                 Change::Keep => (wit::Change::Keep, None),
             };
-            check().await?;
             let wit::CommitOutcome::Conflict(newer) = self.commit(&revision, change, expire).await? else { return Ok(result) };
             value = newer;
         }

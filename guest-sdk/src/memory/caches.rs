@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether::cache::{self, Found, Rate, contract};
 use bellwether::clock::millis;
 
+use super::locks::Guard;
 use super::{Mode, Resource, convert, error};
 use crate::bindings::guest::bellwether::core::cache::{
     Applied, Cbor, Change, CommitOptions, CommitOutcome, Decision, EntryOptions, Error, Failure, FillOptions, Filling,
@@ -158,6 +159,10 @@ impl<M: Mode> Cache<M> {
 }
 
 impl<M: Mode> Revision<M> {
+    pub(crate) fn require_held(&self, guard: &Guard<M>) {
+        self.native.require_held(&guard.native);
+    }
+
     pub(crate) fn commit(&self, change: Change, CommitOptions { expire, tags, .. }: CommitOptions<'_>) -> M::Call<CommitOutcome> {
         let change = match change {
             Change::Keep => contract::CborChange::Keep,

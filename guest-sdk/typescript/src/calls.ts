@@ -80,7 +80,7 @@ export function invalid(text: string): InvalidError {
 /** For the calls that came after 1.0.0. The remedy names the version that `bellwether wit` writes. */
 export function refuseOldWorld(calls = "updates and rate limiters", since = "1.1.0"): never {
   throw invalid(
-    `${calls} need version ${since} of the contract or later: change the world to \`include bellwether:sync/imports@1.2.0;\`, ` +
+    `${calls} need version ${since} of the contract or later: change the world to \`include bellwether:sync/imports@1.3.0;\`, ` +
       "run `bellwether wit DIR`, replace `wit/deps/sync` with `DIR/sync`, and use the `bundle.mjs` of a new project",
   );
 }

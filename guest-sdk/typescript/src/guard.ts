@@ -45,7 +45,7 @@ export class Guard {
 
   /** The remaining time by the store's clock; `undefined` without a lease. */
   async remaining(): Promise<number | undefined> {
-    const remaining = Guard.remainingNow(this);
+    const remaining = call(() => this.#open().remaining());
     return remaining === undefined ? undefined : Number(remaining);
   }
 
@@ -70,9 +70,9 @@ export class Guard {
     return this.#end((handle) => handle.handOver());
   }
 
-  /** For `update`, which must not await. It is static because the package exports only the type of an instance. */
-  static remainingNow(guard: Guard): bigint | undefined {
-    return call(() => guard.#open().remaining());
+  /** For `update`. It is static because the package exports only the type of an instance. */
+  static handleOf(guard: Guard): wit.Guard {
+    return guard.#open();
   }
 
   #open(): wit.Guard {

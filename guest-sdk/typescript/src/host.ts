@@ -1,4 +1,4 @@
-// What the SDK uses of a host: a part of `bellwether:sync@1.2.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
+// What the SDK uses of a host: a part of `bellwether:sync@1.3.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
 
 type Bytes = Uint8Array;
 
@@ -104,6 +104,8 @@ export type CommitOutcome = { tag: "done" } | { tag: "sum"; val: bigint } | { ta
 
 export interface Revision extends Disposable {
   commit(change: Change, options: FillOptions): CommitOutcome;
+  // Worlds before 1.3.0 lack this.
+  requireHeld?(guard: Guard): void;
 }
 
 export interface Rate {

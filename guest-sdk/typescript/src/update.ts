@@ -49,14 +49,14 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
   /** The value that the host is given, while it has not asked for another. */
   let sent: Written<T> | undefined;
-  const decide = (stored: Uint8Array | undefined): Step & { result: R; stored?: Uint8Array } => {
+  const decide = (stored: Uint8Array | undefined, revision: wit.Revision): Step & { result: R; stored?: Uint8Array } => {
     sent = undefined;
     const old = new StoredValue(values, stored, replace);
     const result = compute(old.value);
     checkResult(result, stored);
     const written = result === KEEP || result === DELETE ? undefined : old.replace(result);
     const options = written && expireOf && { ...target.options, expire: optionalMilliseconds(expireOf(written.value), "expire") };
-    if (guard !== undefined) checkHeld(guard);
+    if (guard !== undefined) requireHeld(revision, Guard.handleOf(guard));
     if (written === undefined) return { result, change: { tag: result === KEEP ? "keep" : "delete" } };
     sent = written;
     // If `parse` changes data, the caller gets what readers get, as from a computation.
@@ -94,11 +94,14 @@ export function setIfAbsent(target: Target, cbor: Uint8Array): boolean {
 }
 
 /** Commits a change, and decides again after each conflict. Returns the last decision. The host has the pauses and the deadline. */
-export function commit<D extends Step>(target: Target, decide: (stored: Uint8Array | undefined) => D): D & { sum?: bigint } {
+export function commit<D extends Step>(
+  target: Target,
+  decide: (stored: Uint8Array | undefined, revision: wit.Revision) => D,
+): D & { sum?: bigint } {
   const [first, revision] = target.revise();
   try {
     for (let stored = first; ; ) {
-      const decision = decide(stored);
+      const decision = decide(stored, revision);
       const outcome = call(() => revision.commit(decision.change, decision.options ?? target.options));
       if (outcome.tag !== "conflict") return outcome.tag === "sum" ? { ...decision, sum: outcome.val } : decision;
       stored = outcome.val;
@@ -125,9 +128,11 @@ function checkResult(result: unknown, stored: Uint8Array | undefined): void {
   }
 }
 
-function checkHeld(guard: Guard): void {
+/** Has the commit check the lock. In an earlier world, that takes a request of its own. */
+function requireHeld(revision: wit.Revision, guard: wit.Guard): void {
   try {
-    Guard.remainingNow(guard);
+    if (revision.requireHeld) revision.requireHeld(guard);
+    else call(() => guard.remaining());
   } catch (error) {
     // The caller takes the flag to be about its write, which was not sent.
     if (error instanceof BellwetherError) Object.assign(error, { mayHaveHappened: false });

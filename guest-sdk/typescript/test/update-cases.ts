@@ -233,7 +233,7 @@ export const WORLD_1_2_CASES: Record<string, Case> = {
 export const WORLD_1_1_CASES: Record<string, Case> = {
   async "world of 1.1 takes units, and says how to get peek and reset"(name) {
     const limiter = new RateLimiter(name, { count: 1, period: HOUR });
-    await Promise.all([limiter.peek("key"), limiter.reset("key")].map((call) => rejects(call, InvalidError, /imports@1\.2\.0/)));
+    await Promise.all([limiter.peek("key"), limiter.reset("key")].map((call) => rejects(call, InvalidError, /imports@1\.3\.0/)));
     const { allowed, fullAfter } = await limiter.take("key");
     equal([allowed, fullAfter], [true, undefined]);
   },
@@ -247,7 +247,7 @@ export const UPDATE_OUTAGE_CASES: Record<string, Case> = {
 
 export const OLD_WORLD_CASES: Record<string, Case> = {
   async "older world has locks and caches, and says how to get updates"(name) {
-    await Promise.all(eachCall(name).map((call) => rejects(call, InvalidError, /imports@1\.2\.0/)));
+    await Promise.all(eachCall(name).map((call) => rejects(call, InvalidError, /imports@1\.3\.0/)));
     equal([await withLock(name, () => new Cache(name).getOrCompute("key", () => 2)), await new Cache(name).get("key")], [2, 2]);
   },
 };

@@ -4,7 +4,7 @@
 //! [`Caches::with_guest_memory`](super::Caches::with_guest_memory), and a value keeps its memory reserved until it is dropped.
 
 use std::borrow::Cow;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,9 @@ use super::update::revision;
 use super::{CHUNK_CLAIMS, Cache, Decision, Found, Key, Rate, Ttl, Vacancy};
 use crate::clock::Wait;
 use crate::envelope::StageId;
-use crate::error::{Corrupt, Error, Invalid};
+use crate::error::{Corrupt, Error, Invalid, LossReason, NotHeld};
+use crate::lock::contract::AnyGuard;
+use crate::util::lock;
 
 pub use super::read::lookup::wait_of;
 pub use super::update::revision::{CborChange, Committed};
@@ -141,6 +143,8 @@ pub struct Revision {
     cache: Cache,
     /// `None` during a commit, and after the end.
     open: Mutex<Option<revision::Revision>>,
+    /// The lock that a commit checks, and its name. Dropping the guard still releases the lock.
+    guard: Mutex<Option<(Weak<AnyGuard>, String)>>,
 }
 
 /// Reads entries, as [`Cache::get_many`] does. For one key, that is what [`Cache::get`] does. Only joined keys have errors of their own.
@@ -265,7 +269,7 @@ pub async fn delete(cache: &Cache, keys: &[String], content: Option<&[u8]>) -> R
 /// As [`Cache::update`].
 pub async fn revise(cache: &Cache, key: &str, content: Option<&[u8]>) -> Result<(Option<Bytes>, Revision), Error> {
     let (value, open) = revision::Revision::read(cache, &Key::new(key, cache.parse_content(content)?)).await?;
-    Ok((value, Revision { cache: cache.clone(), open: Mutex::new(Some(open)) }))
+    Ok((value, Revision { cache: cache.clone(), open: Mutex::new(Some(open)), guard: Mutex::default() }))
 }
 
 /// Makes one attempt of an update. Only a conflict leaves the revision open.
@@ -274,7 +278,8 @@ pub async fn revise(cache: &Cache, key: &str, content: Option<&[u8]>) -> Result<
 /// As [`Cache::update`] and [`Cache::with_tags`].
 pub async fn commit(revision: &Revision, change: CborChange, options: WriteOptions<'_>) -> Result<Committed, Error> {
     let mut open = revision.open().take().ok_or(Invalid::RevisionEnded)?;
-    let committed = open.commit(change, options.expire, tagged(&revision.cache, options.tags)?.tags()).await?;
+    let (guard, cache) = (revision.guard()?, tagged(&revision.cache, options.tags)?);
+    let committed = open.commit(change, options.expire, cache.tags(), guard.as_deref().map(AnyGuard::holder)).await?;
     if matches!(committed, Committed::Conflict(_)) {
         *revision.open() = Some(open);
     }
@@ -348,8 +353,18 @@ impl Revision {
         *self.open() = None;
     }
 
+    /// Has each further commit check this lock.
+    pub fn require_held(&self, guard: &Arc<AnyGuard>) {
+        *lock(&self.guard) = Some((Arc::downgrade(guard), guard.name().to_owned()));
+    }
+
+    fn guard(&self) -> Result<Option<Arc<AnyGuard>>, NotHeld> {
+        let Some((guard, name)) = &*lock(&self.guard) else { return Ok(None) };
+        guard.upgrade().map(Some).ok_or_else(|| NotHeld { lock: name.clone(), why: LossReason::Released })
+    }
+
     fn open(&self) -> MutexGuard<'_, Option<revision::Revision>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

@@ -35,9 +35,11 @@ impl Cache {
     /// it.
     pub(crate) async fn claim_early(&self, key: &str, content: Option<&[u8]>, began: Instant) -> Result<Option<Vacancy>, Error> {
         let key = self.stored_key((key, self.parse_content(content)?.as_ref())).await?;
-        let claimant = Claimant { cache: self, memory: None, patience: Duration::ZERO };
+        let claimant = Claimant { cache: self, memory: None, patience: Duration::ZERO, invalidated: None };
         match claimant.claim(&key, Question { early: u64::MAX, ..Question::default() }).await? {
-            ClaimReply::Claimed(lease) => Ok(Some(Vacancy::new(self.clone(), lease, &self.hold_tags().await?).begun_at(began))),
+            ClaimReply::Claimed(lease) => {
+                Ok(Some(Vacancy::new(self.clone(), lease, &self.hold_tags(&self.inner.store).await?).begun_at(began)))
+            }
             _ => Ok(None),
         }
     }

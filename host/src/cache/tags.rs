@@ -3,8 +3,12 @@
 //! Each entry records the generation that each of its tags had when it was written. Invalidating a tag ends its generation. The
 //! reader compares the generations, and deletes an entry that is out of date: see [`crate::envelope`]. A value is only stored if
 //! none of its tags was invalidated since its computation began.
+//!
+//! The tags that a handle names are read *ahead*: in the round trip of its read or its claim. An entry can be newer than such a state.
+//! So that state can prove an entry valid, but only a later one can prove it invalidated.
 
 use std::collections::BTreeMap;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +20,10 @@ use super::Cache;
 use super::budget::metered_store::MeteredStore;
 use super::metrics::Operation;
 use crate::clock::Millis;
-use crate::envelope::{Generation, Tag, TagState, is_tagged, tags};
+use crate::envelope::{CLAIMABLE_HEADER, Generation, Tag, TagState, is_tagged, tags};
 use crate::error::{Error, Invalid};
 use crate::names::{check_tag, check_tags, tag_key};
+use crate::store::sending::pipelined;
 use crate::store::{INVALIDATION_RETENTION, TagRequest, TagVersion};
 
 /// For how long, at least, the store keeps the generation of a tag for a computation without a renewal.
@@ -46,6 +51,14 @@ pub(super) struct TagSnapshot {
 
 /// The present generations of some tags.
 pub(super) struct TagStates<'t>(BTreeMap<&'t str, Option<Bytes>>);
+
+/// An invalidated entry, which a lookup deletes in the round trip of its claim.
+#[derive(Debug, Clone)]
+pub(super) struct InvalidatedEntry {
+    header: Bytes,
+    /// The tag that the store has to check again, because it was read ahead.
+    unconfirmed: Option<Tag>,
+}
 
 impl Cache {
     /// The same cache, which gives these tags to all entries that it sets, including those that the vacancies of its lookups
@@ -136,6 +149,48 @@ impl Cache {
         }
     }
 
+    /// Awaits a read, and reads this handle's tags ahead. `needs_tags` says whether the read has found entries with them.
+    pub(super) async fn read_with_tags<T>(
+        &self,
+        read: Pin<&mut impl Future<Output = T>>,
+        needs_tags: impl FnOnce(&T) -> bool,
+    ) -> (T, Option<Result<TagStates<'_>, Error>>) {
+        if self.tags.is_empty() {
+            return (read.await, None);
+        }
+        let (prepaid, names) = (self.inner.store.prepaid(), self.tags.iter().map(|name| (name.as_str(), None)).collect());
+        let (found, states) = pipelined(read, pin!(self.fill_states(&prepaid, names)), needs_tags).await;
+        (found, states.map(|states| self.inner.store.charge_request().and(states)))
+    }
+
+    /// Whether an entry has exactly the tags of this handle.
+    pub(super) fn names_tags_of(&self, stored: &[u8]) -> bool {
+        tags(stored).iter().map(|tag| &tag.name).eq(&*self.tags)
+    }
+
+    /// For an entry whose `tag` was read ahead, and had another generation. `None` if the entry is valid after all.
+    pub(super) async fn invalidated_entry(&self, stored: &[u8], tag: Tag) -> Result<Option<InvalidatedEntry>, Error> {
+        let unconfirmed = self.inner.store.free.has_all_keys().then_some(tag);
+        // A copy, because no memory stays reserved for the entry.
+        let header = Bytes::copy_from_slice(stored.get(..CLAIMABLE_HEADER).unwrap_or(stored));
+        let is_invalidated = unconfirmed.is_some() || self.is_invalidated_after_all(stored).await?;
+        Ok(is_invalidated.then_some(InvalidatedEntry { header, unconfirmed }))
+    }
+
+    /// Reads tags again that were read ahead. The first request has paid for that.
+    pub(super) async fn is_invalidated_after_all(&self, stored: &[u8]) -> Result<bool, Error> {
+        let (prepaid, tags) = (self.inner.store.prepaid(), tags(stored));
+        let states = self.tag_states(&prepaid, &tags).await?;
+        Ok(!tags.iter().all(|tag| states.is_current(tag)))
+    }
+
+    /// Deletes such an entry. If it stays, the claim finds it and checks its tags.
+    pub(super) async fn delete_before_claim(&self, key: &str, InvalidatedEntry { header, unconfirmed }: &InvalidatedEntry) {
+        let Some(Tag { name, generation }) = unconfirmed else { return self.delete_invalidated(key, header.clone()).await };
+        let tag = tag_key(&self.inner.pipeline.key_prefix, name);
+        _ = self.inner.store.discard_if_invalidated(key, header, &tag, *generation).await;
+    }
+
     /// Whether an entry was invalidated by a tag.
     pub(super) async fn is_invalidated(&self, stored: &[u8]) -> Result<bool, Error> {
         if self.has_envelope() { self.any_invalidated(&tags(stored)).await } else { Ok(false) }
@@ -155,6 +210,14 @@ impl Cache {
     ) -> Result<TagStates<'t>, Error> {
         let mut states = BTreeMap::new();
         states.extend(tags.into_iter().map(|tag| (tag.name.as_str(), None)));
+        self.fill_states(store, states).await
+    }
+
+    async fn fill_states<'t>(
+        &self,
+        store: &MeteredStore,
+        mut states: BTreeMap<&'t str, Option<Bytes>>,
+    ) -> Result<TagStates<'t>, Error> {
         let keys: Vec<_> = states.keys().map(|name| tag_key(&self.inner.pipeline.key_prefix, name)).collect();
         if !keys.is_empty() {
             let read = store.get_many(&keys).await?;
@@ -190,12 +253,12 @@ impl Cache {
     }
 
     /// Reads the generations of this handle's tags for computations that are about to begin.
-    pub(super) async fn hold_tags(&self) -> Result<Arc<[Tag]>, Error> {
+    pub(super) async fn hold_tags(&self, store: &MeteredStore) -> Result<Arc<[Tag]>, Error> {
         if self.tags.is_empty() {
             return Ok(Arc::default());
         }
         // It is not known yet how long the values will be kept.
-        Ok(Box::pin(self.tag_snapshot(&self.tags, Some(TAG_LEASE))).await?.tags)
+        Ok(Box::pin(self.tag_snapshot_at(store, &self.tags, Some(TAG_LEASE))).await?.tags)
     }
 
     /// Has the store keep the generations of this handle's tags for another [`TAG_LEASE`].
@@ -262,6 +325,11 @@ impl TagSnapshot {
 }
 
 impl TagStates<'_> {
+    /// A tag of an entry that has another generation here.
+    pub(super) fn changed_tag(&self, stored: &[u8]) -> Option<Tag> {
+        tags(stored).into_iter().find(|tag| !self.is_current(tag))
+    }
+
     /// Whether a tag still has the generation that an entry records. The tag must be one of those that were read.
     pub(super) fn is_current(&self, tag: &Tag) -> bool {
         is_current(tag, self.0.get(tag.name.as_str()).and_then(Option::as_deref))

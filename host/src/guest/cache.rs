@@ -14,10 +14,12 @@ use super::bindings::bellwether::core::types::{self, Cbor, Milliseconds};
 use super::call::{Call, Entry, Extension};
 use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call};
+use super::lock::GuardEntry;
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::cache::contract::{self, Answer, Committed, JOINED_GETS, Revision, WriteOptions};
 use crate::cache::{Cache, Found, Vacancy};
 use crate::error::{Error, Invalid, Limit};
+use crate::lock::contract::AnyGuard;
 
 /// A cache in the guest's table.
 pub type CacheEntry = Entry<Cache>;
@@ -97,8 +99,11 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]cache.apply", apply(this, key, operation, options))?;
     call!(to, "[method]cache.limit", limit(this, key, action, options))?;
 
+    // `Linker::define_unknown_imports_as_traps` would otherwise give this `use` a type of its own.
+    to.resource::<AnyGuard>("guard")?;
     to.resource::<Revision>("revision")?;
     call!(to, "[method]revision.commit", commit(this, change, options))?;
+    to.plain_function("[method]revision.require-held", require_held)?;
 
     to.resource::<Vacancy>("vacancy")?;
     call!(to, "[static]vacancy.fill", fill(values, options))?;
@@ -314,6 +319,14 @@ async fn commit(
         Committed::Sum(sum) => CommitOutcome::Sum(sum),
         Committed::Conflict(value) => CommitOutcome::Conflict(value),
     })
+}
+
+fn require_held(
+    guest: &BellwetherCtxView<'_>,
+    (this, guard): (Resource<RevisionEntry>, Resource<GuardEntry>),
+) -> wasmtime::Result<()> {
+    guest.native(&this)?.require_held(&guest.shared(&guard)?);
+    Ok(())
 }
 
 async fn apply(

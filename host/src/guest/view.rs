@@ -28,9 +28,11 @@ pub(crate) struct Package {
 }
 
 /// The newest first. Guests that were built against earlier versions keep running.
-pub(crate) const PACKAGES: [Package; 11] = [
+pub(crate) const PACKAGES: [Package; 13] = [
     Package { name: "bellwether:core", version: VERSION, interfaces: INTERFACES, calls: Calls::Concurrent },
     Package { name: "bellwether:sync", version: VERSION, interfaces: INTERFACES, calls: Calls::Blocking },
+    Package { name: "bellwether:core", version: "1.2.0", interfaces: INTERFACES, calls: Calls::Concurrent },
+    Package { name: "bellwether:sync", version: "1.2.0", interfaces: INTERFACES, calls: Calls::Blocking },
     Package { name: "bellwether:core", version: "1.1.0", interfaces: INTERFACES, calls: Calls::Concurrent },
     Package { name: "bellwether:sync", version: "1.1.0", interfaces: INTERFACES, calls: Calls::Blocking },
     Package { name: "bellwether:core", version: "1.0.0", interfaces: INTERFACES, calls: Calls::Concurrent },
@@ -54,7 +56,7 @@ impl Package {
 }
 
 /// The version in `wit/`.
-const VERSION: &str = "1.2.0";
+const VERSION: &str = "1.3.0";
 
 const INTERFACES: &[&str] = &["types", "lock", "cache"];
 const INTERFACES_0_2: &[&str] = &["types", "lock", "read-write-lock", "semaphore", "multi-lock", "cache"];

@@ -7,7 +7,7 @@
 use std::slice;
 use std::time::Duration;
 
-use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, MultiGuard, MultiLock};
+use super::{Guard, Kind, Lock, LockHolder, LockOptions, Locks, LossReport, MultiGuard, MultiLock};
 use crate::clock::Wait;
 use crate::error::{Denied, Error, Invalid, LossReason};
 use crate::names::LockMode;
@@ -159,6 +159,10 @@ impl AnyLock {
 }
 
 impl AnyGuard {
+    pub(crate) fn holder(&self) -> &dyn LockHolder {
+        either!(self, guard => guard)
+    }
+
     /// The name of one of its locks.
     #[must_use]
     pub fn name(&self) -> &str {

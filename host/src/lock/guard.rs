@@ -17,7 +17,7 @@ use super::{LossReport, MultiGuard};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, LossReason};
 use crate::spans::{self, step_span};
-use crate::store::{LeaseStatus, ReleaseOutcome, Reply, check_adoptable};
+use crate::store::{LeaseStatus, LockKeys, ReleaseOutcome, Reply, Store, Token, check_adoptable};
 
 /// A held lock. Dropping it releases the lock in the background, on the runtime where it was acquired. If that runtime is gone,
 /// the lock is released when its lease ends.
@@ -35,11 +35,23 @@ pub struct Guard {
 pub trait LockHolder: Sync {
     /// Asks the store, and fails with [`Error::NotHeld`] if the lock is lost.
     fn check_held(&self) -> Reply<'_, ()>;
+
+    /// The lock and its token, if a write to this store can compare them in place of [`LockHolder::check_held`].
+    #[doc(hidden)]
+    fn token_in(&self, _store: &dyn Store) -> Option<(&LockKeys, &Token)> {
+        None
+    }
 }
 
 impl LockHolder for Guard {
     fn check_held(&self) -> Reply<'_, ()> {
         Box::pin(async { self.remaining().await.map(drop) })
+    }
+
+    fn token_in(&self, store: &dyn Store) -> Option<(&LockKeys, &Token)> {
+        let held = &*self.held;
+        let is_beside = std::ptr::addr_eq(store, held.shared.queues.store()) && store.has_all_keys();
+        (is_beside && held.is_proved_by_token()).then_some((&*held.lock, &held.token))
     }
 }
 

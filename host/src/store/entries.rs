@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 use tokio::sync::mpsc;
 
 use super::browse::{Browse, ScanCallback, ScannedEntry};
-use super::{InvalidationListener, Reply, TakeRequest, Tracking, Watch};
+use super::{InvalidationListener, LockKeys, Reply, TakeRequest, Token, Tracking, Watch};
 use crate::clock::Millis;
 use crate::envelope::{Claim, Envelope, Generation, Tag};
 use crate::error::{Error, Invalid};
@@ -128,7 +128,7 @@ pub trait EntryStore: Send + Sync {
     }
 
     /// Deletes an entry if it is still the one in `seen`, whatever claim it has by now, and notifies clients that wait for it. Does nothing for
-    /// an entry of envelope version 1, which cannot be claimed. Repeating it is harmless.
+    /// an entry of envelope version 1, which cannot be claimed. Repeating it is harmless. `seen` can end after its header.
     fn discard<'a>(&'a self, key: &'a str, seen: &'a Bytes) -> Reply<'a, ()>;
 
     /// The version of each tag, in one round trip per node. A tag without a generation gets a new one. Not repeated on a lost
@@ -168,6 +168,30 @@ pub trait EntryStore: Send + Sync {
             };
             self.replace(&Entry { key: key.to_owned(), bytes: bytes.clone() }, seen, kept).await
         })
+    }
+
+    /// Whether one operation can use any two keys at the moment. Only then are [`EntryStore::swap_if_held`] and
+    /// [`EntryStore::discard_if_invalidated`] called. The default is false.
+    fn has_all_keys(&self) -> bool {
+        false
+    }
+
+    /// [`EntryStore::swap`], if this token is the only holder of a lock in the same store. False does not prove that the lock is lost.
+    fn swap_if_held<'a>(&'a self, request: SwapRequest<'a>, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, bool> {
+        let _ = (request, lock, token);
+        Box::pin(async { Ok(false) })
+    }
+
+    /// [`EntryStore::discard`], unless the tag with the key `tag` has this generation.
+    fn discard_if_invalidated<'a>(
+        &'a self,
+        key: &'a str,
+        seen: &'a Bytes,
+        tag: &'a str,
+        generation: Generation,
+    ) -> Reply<'a, ()> {
+        let _ = (key, seen, tag, generation);
+        Box::pin(async { Ok(()) })
     }
 
     /// [`EntryStore::swap`] for several entries, independently of each other. After an error some may have been replaced.

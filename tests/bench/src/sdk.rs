@@ -75,7 +75,7 @@ impl Bench<'_> {
                 let case = format!("sdk-{language}-plugin{suffix}");
                 match self.guest(&format!("{language}-tickets")).filter(|_| report.wants(&case)) {
                     Some(plugin) => {
-                        report.print(&readme::time(&case, self.url, &plugin, self.serializer, callers, self.rounds).await?)?
+                        report.print(&readme::time(&case, self.url, &plugin, self.serializer, callers, self.rounds).await?)?;
                     }
                     None => report.skip(&case, &MISSING),
                 }

@@ -14,6 +14,7 @@ mod plugins;
 mod process_budget;
 mod proposals;
 mod registries;
+mod round_trips;
 mod shared_interpreters;
 mod stage_component;
 mod stage_entries;

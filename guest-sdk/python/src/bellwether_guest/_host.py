@@ -1,4 +1,4 @@
-"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.2.0`. An earlier world lacks some functions."""
+"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.3.0`. An earlier world lacks some functions."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _interfaces() -> tuple[Any, Any, Any]:
         from ._memory import caches, locks
 
         return _stand_ins(caches, locks)
-    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.2.0;` to it"
+    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.3.0;` to it"
     types = find(package, "types", "ErrorKind.INVALID", remedy)
     if isinstance(types, Absent) and _v0.IS_IMPORTED:
         return _stand_ins(_v0, _v0)
@@ -57,7 +57,7 @@ def require_contract(version: str, function: str) -> None:
     if not has_contract(version):
         raise InvalidError(
             f"`{function}` needs contract {version}, and the component's world has an earlier one: run `bellwether wit DIR` with a new folder, "
-            "replace wit/deps/sync with DIR/sync, and change the world's line to `include bellwether:sync/imports@1.2.0;`"
+            "replace wit/deps/sync with DIR/sync, and change the world's line to `include bellwether:sync/imports@1.3.0;`"
         )
 
 

@@ -53,19 +53,17 @@ class Update:
             if self.expiry_of is not None:
                 expire = optional_millis(self.expiry_of(attempt.result)) if isinstance(change, _host.cache.Change_Set) else None
                 self.commit_options = _host.cache.CommitOptions(expire, self.commit_options.tags, extension=None)
-            if guard is not None:
-                _check_held(guard)
             has_sent_exact = isinstance(change, _host.cache.Change_Set) and is_exact(change.value)
             return change
 
         try:
-            self._commit(decide)
+            self._commit(decide, guard)
         except Error as error:
             if not (has_sent_exact and is_refusal(error)) or error.may_have_happened:
                 raise
             # The host does not know beforehand what a serializer of the platform's own can store.
             may_be_exact = False
-            self._commit(decide)
+            self._commit(decide, guard)
         if has_sent_exact and attempt.differs_from_set():
             self._warn_of_classes()
         return attempt.result
@@ -113,13 +111,15 @@ class Update:
         options = _host.cache.SetOptions(self.entry_options.content, self.commit_options.expire, self.commit_options.tags, extension=None)
         return call(self.handle.apply, self.key, operation, options)
 
-    def _commit(self, decide: Callable[[bytes | None], Any]) -> tuple[bool, Any]:
+    def _commit(self, decide: Callable[[bytes | None], Any], guard: Guard | MultiGuard | None = None) -> tuple[bool, Any]:
         """Returns whether the entry existed before the change, and the outcome. The host has the pauses and the deadline."""
         stored, revision = call(self.handle.revise, self.key, self.entry_options)
         try:
             while True:
                 # Before the options are read, because it can change them.
                 change = decide(stored)
+                if guard is not None:
+                    _require_held(revision, guard)
                 outcome = call(revision.commit, change, self.commit_options)
                 if not isinstance(outcome, _host.cache.CommitOutcome_Conflict):
                     return stored is not None, outcome
@@ -139,9 +139,13 @@ def _check_result(result: object, allow_none: bool) -> None:
         raise InvalidError("the function of `update` is asynchronous: give an ordinary function")
 
 
-def _check_held(guard: Guard | MultiGuard) -> None:
+def _require_held(revision: Any, guard: Guard | MultiGuard) -> None:
+    """Has the commit check the lock. In a world before 1.3.0, that takes a request of its own."""
     try:
-        guard.remaining()
+        if hasattr(revision, "require_held"):
+            revision.require_held(guard._open())
+        else:
+            guard.remaining()
     except Error as error:
         # The caller takes the flag for that of the write, which was not sent.
         error.may_have_happened = False

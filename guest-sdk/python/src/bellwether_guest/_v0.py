@@ -76,7 +76,7 @@ class Cache(_Resource):
         # This version leaves either all options to the platform, or neither the expiry nor the herd protection.
         if not all(inherited) or not all(isinstance(stage, wit.Stage_Default) for stage in own_stages):
             if any(inherited):
-                raise InvalidError("`inherit` needs contract 1.0.0: name both `expire` and `herd`, or include `bellwether:sync/imports@1.2.0`")
+                raise InvalidError("`inherit` needs contract 1.0.0: name both `expire` and `herd`, or include `bellwether:sync/imports@1.3.0`")
             herd = _cache.Herd(*options.herd.value) if isinstance(options.herd, wit.Herd_On) else None
             stages = [_same_case(stage, _cache) for stage in own_stages]
             given = _cache.Options(herd, wit.time_of(options.expire), *stages)

@@ -88,7 +88,7 @@ def earlier_world_refuses_only_the_calls_of_1_1(_):
     with lock("door"):
         assert cache.get_or_compute("a", lambda: 1) == 1
     for function, *arguments in ((cache.update, never), (cache.increment,), (cache.touch,), (cache.set_if_absent, 2), (limiter.take,)):
-        assert "imports@1.2.0" in fails(InvalidError, function, "a", *arguments)
+        assert "imports@1.3.0" in fails(InvalidError, function, "a", *arguments)
     assert cache.get("a") == 1
 
 
@@ -101,7 +101,7 @@ def world_of_0_2_inherits_all_options_or_none(_):
 def world_of_1_1_refuses_only_the_calls_of_1_2(_):
     assert limiter.take("a").full_after is None
     for function in (limiter.peek, limiter.reset):
-        assert "imports@1.2.0" in fails(InvalidError, function, "a")
+        assert "imports@1.3.0" in fails(InvalidError, function, "a")
 
 
 def racing_updates(_):

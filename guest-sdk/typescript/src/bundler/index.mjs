@@ -23,6 +23,7 @@ export function bundleOptions({ optionalHttp = false } = {}) {
   const isStage = world.includes("// export bellwether:");
   // A module cannot find out which imports its world has, so these conditions choose the modules of the SDK that use them.
   const conditions = [
+    imports("bellwether:sync/types@1.3.") ? ["bellwether-1.3"] : [],
     imports("bellwether:sync/types@1.2.") ? ["bellwether-1.2"] : [],
     imports("bellwether:sync/types@1.1.") ? ["bellwether-1.1"] : [],
     imports("bellwether:sync/types@0.") ? [] : ["bellwether-1"],
@@ -31,7 +32,7 @@ export function bundleOptions({ optionalHttp = false } = {}) {
     hasEnvironment ? ["wasi-environment"] : [],
   ];
   return {
-    // The host provides what imports like "bellwether:sync/lock@1.2.0" name, and the platform the other interfaces of its world.
+    // The host provides what imports like "bellwether:sync/lock@1.3.0" name, and the platform the other interfaces of its world.
     external: [/^(bellwether|wasi):/, ...modules.keys()],
     resolve: { conditionNames: [...conditions.flat(), "import", "default"] },
     // The engine of the component knows numbers such as `200n`.

@@ -22,7 +22,7 @@ import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WO
 import { WEB_CASES } from "../web-cases";
 import { startServer } from "../web-server";
 
-const CONTRACT = process.env.CONTRACT ?? "1.2.0";
+const CONTRACT = process.env.CONTRACT ?? "1.3.0";
 const PROJECT = `build/${CONTRACT}`;
 const COMPONENT = `${PROJECT}/handler.wasm`;
 /** The projects of worlds before 1.1.0 have the `bundle.mjs` of a released program. */
@@ -111,7 +111,7 @@ for (const name of Object.keys(CASES)) test(name, () => runCase(name));
 for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : { ...UPDATE_CASES, ...WORLD_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
 
 // The engine has its own conversions of texts and numbers. They are the same in every world.
-for (const name of Object.keys(CONTRACT === "1.2.0" ? COMPARISONS : {})) {
+for (const name of Object.keys(CONTRACT === "1.3.0" ? COMPARISONS : {})) {
   test(`${name} is that of the last release`, { skip }, async () => {
     for (let first = 0; first < 100; first += 5) {
       assert.equal(await post(`/compare/${encodeURIComponent(name)}`, JSON.stringify({ first, count: 5 })), "passed");
@@ -122,7 +122,7 @@ for (const name of Object.keys(CONTRACT === "1.2.0" ? COMPARISONS : {})) {
 test("bundle options choose the contract of the world", () => {
   const script = 'import("../../../src/bundler/index.mjs").then((sdk) => console.log(sdk.bundleOptions().resolve.conditionNames.join()))';
   const conditions = execFileSync(process.execPath, ["--eval", script], { cwd: PROJECT, encoding: "utf8" });
-  assert.equal(/bellwether-([\d.]+)/.exec(conditions)?.[1], { "1.2.0": "1.2", "1.1.0": "1.1", "1.0.0": "1" }[CONTRACT]);
+  assert.equal(/bellwether-([\d.]+)/.exec(conditions)?.[1], { "1.3.0": "1.3", "1.2.0": "1.2", "1.1.0": "1.1", "1.0.0": "1" }[CONTRACT]);
 });
 
 for (const name of Object.keys(WEB_CASES)) test(name, async () => assert.equal(await post(`/web/${encodeURIComponent(name)}`, web.url), "passed"));

@@ -13,14 +13,14 @@ use tokio::sync::{Notify, mpsc};
 use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
 use crate::clock::Millis;
-use crate::envelope::Tag;
+use crate::envelope::{Generation, Tag};
 use crate::error::Error;
 use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
 use crate::store::sending::in_queue;
 use crate::store::{
-    AddRequest, ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest,
-    TouchOutcome, TouchRequest, Ttl,
+    AddRequest, ClaimOutcome, ClaimRequest, Entry, FillRequest, LockKeys, Reply, Store, SwapRequest, TagRequest, TagVersion,
+    TakeRequest, Token, TouchOutcome, TouchRequest, Ttl,
 };
 
 /// The longest text of a number.
@@ -92,6 +92,11 @@ impl MeteredStore {
         self.account().map_or(Ok(()), |account| account.charge_requests(requests).map(|()| account.count_read(bytes as u64)))
     }
 
+    /// Charges a [prepaid](MeteredStore::prepaid) request that was sent in advance, once its reply is of use.
+    pub(in crate::cache) fn charge_request(&self) -> Result<(), Error> {
+        self.account().map_or(Ok(()), |account| account.charge_requests(1))
+    }
+
     /// Returns when the tenant is closed.
     pub(in crate::cache) async fn closed(&self) -> Error {
         let Some(account) = self.account() else { return pending().await };
@@ -111,6 +116,7 @@ impl MeteredStore {
         fn set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
         fn replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool, entry_size(entry), nothing;
         fn swap(request: SwapRequest<'a>) -> bool, request.written_bytes(), nothing;
+        fn swap_if_held(request: SwapRequest<'a>, lock: &'a LockKeys, token: &'a Token) -> bool, request.written_bytes(), nothing;
         fn swap_many(requests: &'a [SwapRequest<'a>]) -> Vec<bool>, requests.iter().map(SwapRequest::written_bytes).sum(), nothing;
         fn get_starts(keys: &'a [String], max: usize) -> Vec<Option<Bytes>>, 0, |found| size(found.iter().flatten());
         fn scan_keys(prefix: &'a str, hint: &'a Glob, pages: mpsc::Sender<Vec<String>>) -> (), 0, nothing;
@@ -125,6 +131,7 @@ impl MeteredStore {
         fn left(key: &'a str) -> (Ttl, Vec<Tag>), 0, nothing;
         fn ttl(key: &'a str) -> Ttl, 0, nothing;
         fn discard(key: &'a str, seen: &'a Bytes) -> (), 0, nothing;
+        fn discard_if_invalidated(key: &'a str, seen: &'a Bytes, tag: &'a str, generation: Generation) -> (), 0, nothing;
         fn tag(tags: &'a [TagRequest]) -> Vec<TagVersion>, tags.iter().map(|tag| tag.key.len()).sum(), nothing;
         fn delete(keys: &'a [String]) -> u64, 0, nothing;
         fn delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64, 0, nothing;

@@ -110,6 +110,12 @@ impl Cache {
         answer
     }
 
+    /// Whether the guest or its tenant has a limit of `write_bytes`.
+    pub(in crate::cache) fn limits_writes(&self) -> bool {
+        self.inner.write_quota.as_ref().is_some_and(|quota| quota.max.load(Relaxed) < u64::MAX)
+            || self.inner.store.account().is_some_and(|account| account.quotas().write_bytes.is_some())
+    }
+
     /// Whether the guest's quota has room for these bytes.
     pub(in crate::cache) fn may_write(&self, bytes: usize) -> bool {
         self.inner.write_quota.as_ref().is_none_or(|quota| quota.add(bytes).inspect(|()| quota.refund(bytes)).is_ok())

@@ -1,11 +1,11 @@
-//! Asks the store for claims. Every claim of a cache begins in [`Claimant::ask`].
+//! Asks the store for claims. Every claim of a cache passes through [`Claimant::ask_without_tags`].
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt as _, join_all};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -13,9 +13,10 @@ use super::lease::ClaimLease;
 use super::record::ComputeOutcome;
 use crate::cache::Cache;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation};
+use crate::cache::tags::InvalidatedEntry;
 use crate::envelope::Claim;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
-use crate::store::sending::when_sent;
+use crate::store::sending::{pipelined, when_sent};
 use crate::store::{ClaimOutcome, ClaimRequest};
 
 /// A call that asks for claims.
@@ -26,6 +27,8 @@ pub(in crate::cache) struct Claimant<'a> {
     pub(in crate::cache) memory: Option<&'a Arc<ReadMemory>>,
     /// For how long its claims are renewed at least, while nobody polls it.
     pub(in crate::cache) patience: Duration,
+    /// Its only entry, if that has to be deleted first.
+    pub(in crate::cache) invalidated: Option<&'a InvalidatedEntry>,
 }
 
 /// How entries are claimed.
@@ -70,6 +73,42 @@ pub(in crate::cache) enum ClaimReply {
 impl Claimant<'_> {
     /// Claims entries, and asks once more for those whose replies were lost. Dropping this releases the claims.
     pub(in crate::cache) async fn ask(self, keys: &[&str], question: Question<'_>) -> Vec<Result<ClaimReply, Error>> {
+        if self.cache.tags.is_empty() || question.expected != Expected::Nothing {
+            return self.ask_without_tags(keys, question).await;
+        }
+        // Boxed, so that claims without tags do not reserve room for this future.
+        let mut claim = self.ask_with_tags(keys, question).boxed();
+        if let (Some(entry), [key]) = (self.invalidated, keys) {
+            let mut delete = Box::pin(self.cache.delete_before_claim(key, entry));
+            if let ((), Some(replies)) = pipelined(delete.as_mut(), Pin::new(&mut claim), |()| true).await {
+                return replies;
+            }
+        }
+        claim.await
+    }
+
+    /// Also reads the tags for the computation, in the same round trip. The first claim gets them.
+    async fn ask_with_tags(self, keys: &[&str], question: Question<'_>) -> Vec<Result<ClaimReply, Error>> {
+        // Tags count as written, and a caller that gets no claim must not pay for them.
+        if self.cache.limits_writes() {
+            return self.ask_without_tags(keys, question).await;
+        }
+        let prepaid = self.cache.inner.store.prepaid();
+        let is_claimed = |reply: &Result<ClaimReply, Error>| matches!(reply, Ok(ClaimReply::Claimed(_)));
+        let (claim, tags) = (pin!(self.ask_without_tags(keys, question)), pin!(self.cache.hold_tags(&prepaid)));
+        let (mut replies, tags) = pipelined(claim, tags, |replies| replies.iter().any(is_claimed)).await;
+        if let Some(Ok(ClaimReply::Claimed(lease))) = replies.iter_mut().find(|reply| is_claimed(reply)) {
+            // A claim outlives a broken connection, so its tags are read again.
+            lease.tags = tags.filter(|tags| !tags.as_ref().is_err_and(is_disconnected)).map(Box::new);
+        }
+        replies
+    }
+
+    pub(in crate::cache) async fn ask_without_tags(
+        self,
+        keys: &[&str],
+        question: Question<'_>,
+    ) -> Vec<Result<ClaimReply, Error>> {
         let (mut replies, lost) = self.request(keys, question).await;
         if !lost.is_empty() {
             // Boxed, because few claims need it.
@@ -155,7 +194,7 @@ impl Claimant<'_> {
                 Ok(Ok(ClaimOutcome::Busy { lease_left })) => Ok(ClaimReply::Busy(lease_left)),
                 Ok(Ok(ClaimOutcome::Absent)) => Ok(ClaimReply::Busy(Duration::ZERO)),
                 Ok(Err(_)) => Ok(ClaimReply::TooLarge),
-                Err(error @ Error::Unavailable(Unavailable { why: UnavailableReason::Disconnected(_), .. })) => {
+                Err(error) if is_disconnected(&error) => {
                     lost.push((position, lease));
                     return Err(error);
                 }
@@ -194,4 +233,8 @@ impl Claimant<'_> {
             (_, _, size) => return store.claim_missing(keys, request, size).await,
         }]
     }
+}
+
+fn is_disconnected(error: &Error) -> bool {
+    matches!(error, Error::Unavailable(Unavailable { why: UnavailableReason::Disconnected(_), .. }))
 }

@@ -16,7 +16,7 @@ use crate::cache::Cache;
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::tags::TAG_LEASE;
 use crate::clock::{Millis, after};
-use crate::envelope::Claim;
+use crate::envelope::{Claim, Tag};
 use crate::error::Error;
 use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Ttl};
 use crate::util::backoff::{back_off, random};
@@ -28,7 +28,11 @@ pub(in crate::cache) struct ClaimLease {
     owned: Arc<OwnedClaim>,
     /// The value on which the claim was made.
     pub(in crate::cache) stale: Option<Box<StaleValue>>,
+    /// The tags of the handle, if they were read with the claim.
+    pub(in crate::cache) tags: Option<Box<HeldTags>>,
 }
+
+type HeldTags = Result<Arc<[Tag]>, Error>;
 
 /// What the caller and the [`ClaimOwner`] share.
 pub(in crate::cache) struct OwnedClaim {
@@ -76,7 +80,7 @@ impl ClaimLease {
             pending_until: OnceLock::new(),
             state: Mutex::new((Term::new(request.lease.duration()), None)),
         };
-        Self { owned: Arc::new(owned), stale: None }
+        Self { owned: Arc::new(owned), stale: None, tags: None }
     }
 
     /// Renews the claim for `patience` from now on.

@@ -49,7 +49,7 @@ pub struct Vacancy {
 const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
-    /// A vacancy whose tags were read after the claim was made.
+    /// A vacancy whose tags were read with the claim or after it.
     pub(in crate::cache) fn new(cache: Cache, lease: ClaimLease, known: &[Tag]) -> Self {
         let (mut known, now) = (known.to_vec(), Instant::now());
         lease.begin(&cache, now);

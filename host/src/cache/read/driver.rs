@@ -29,6 +29,7 @@ use crate::cache::metrics::WaitOutcome;
 use crate::cache::near::{CopyLifetime, NearCache};
 use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::pipeline::check_size;
+use crate::cache::tags::InvalidatedEntry;
 use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{MAX_TIME, Wait, after};
 use crate::envelope::{EntryHeader, PayloadKind};
@@ -89,6 +90,8 @@ struct Call<'a, 'n> {
     misses: usize,
     /// For how long its claims waited for it, each time that it came too late.
     delays: Vec<Duration>,
+    /// Its only entry, if the next claim is to delete that.
+    invalidated: Option<Box<InvalidatedEntry>>,
 }
 
 struct Entry<'a> {
@@ -152,9 +155,9 @@ impl Cache {
         Box::pin(async move {
             let rules = self.rules(request.purpose, 1);
             let (key, mut entry) = self.entry(rules, name, named);
-            let mut reserved = Reservation::of(self.memory_of(request));
+            let (mut reserved, mut invalidated) = (Reservation::of(self.memory_of(request)), None);
             if near.is_none() && matches!(entry.progress.action(), Action::Read) {
-                let (event, value) = self.read_shared(&key, request.purpose, &mut reserved).await;
+                let (event, value) = self.read_shared(&key, request.purpose, &mut reserved, &mut invalidated).await;
                 if let (Event::Read(stored, _), Some(value)) = (&event, value) {
                     match value.and_then(|value| (request.read)(name, reserved.attach(value))) {
                         Ok(value) => return Ok(self.fresh_hit(rules, stored, value)),
@@ -167,7 +170,7 @@ impl Cache {
             let (delivery, mut value) = (Delivery::default(), None);
             let call = Call::new(self, request, &delivery, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
             let receive = |_, cbor| (request.read)(name, cbor).map(|read| value = Some(read));
-            delivery.receive_from(Call { reserved, ..call }.start(deadline), receive).await?;
+            delivery.receive_from(Call { reserved, invalidated, ..call }.start(deadline), receive).await?;
             let [entry] = entries;
             self.outcome(request, entry, value)
         })
@@ -337,6 +340,7 @@ impl<'a, 'n> Call<'a, 'n> {
             window,
             misses: 0,
             delays: Vec::new(),
+            invalidated: None,
         }
     }
 
@@ -425,10 +429,10 @@ impl<'a, 'n> Call<'a, 'n> {
         Some((entry.name, self.keys.get(position)?, entry.progress.action()))
     }
 
-    fn claimant(&self) -> Claimant<'a> {
+    fn claimant(&self) -> Claimant<'_> {
         // A call that has come late has proved that somebody polls it.
         let patience = self.delays.last().map_or(Duration::ZERO, |delay| *delay * 4);
-        Claimant { cache: self.cache, memory: self.memory, patience }
+        Claimant { cache: self.cache, memory: self.memory, patience, invalidated: self.invalidated.as_deref() }
     }
 
     fn take_held(&mut self, position: usize) -> Held {
@@ -444,7 +448,9 @@ impl<'a, 'n> Call<'a, 'n> {
     async fn read_alone(&mut self) {
         let Some(key) = self.keys.first() else { return };
         self.reserved = Reservation::of(self.memory);
-        let fetched = self.cache.fetch_one(key, self.near, &mut self.reserved).await;
+        // Only once, because a caller that joins the wait of others may never get to delete the entry.
+        let claims = self.invalidated.is_none() && self.rules.wait().is_some() && matches!(self.at(0), Some((.., Action::Read)));
+        let fetched = self.cache.fetch_one(key, self.near, &mut self.reserved, claims.then_some(&mut self.invalidated)).await;
         self.report_read(0, fetched);
     }
 
@@ -647,14 +653,17 @@ impl<'a, 'n> Call<'a, 'n> {
                 // Its key gets a vacancy earlier in the list.
                 Action::ClaimUnread | Action::ClaimMissing => self.report(position, Event::Busy, Held::Nothing),
                 Action::Claim { .. } | Action::Replace(_) | Action::RemoveNotice(_) => {
-                    let (claimant, purpose, action) = (self.claimant(), self.rules.purpose, action.clone());
-                    others.push(async move { (position, claimant.change_entry(key, action, purpose).await) });
+                    others.push((position, key, action.clone()));
                 }
                 _ => {}
             }
         }
         let keys: Vec<_> = missing.iter().map(|(_, key)| *key).collect();
-        let (replies, others) = join(self.claimant().claim_missing(&keys), join_all(others)).await;
+        let (claimant, purpose) = (self.claimant(), self.rules.purpose);
+        let change =
+            |(position, key, action)| claimant.change_entry(key, action, purpose).map(move |changed| (position, changed));
+        let others: Vec<_> = others.into_iter().map(change).collect();
+        let (replies, others) = join(claimant.claim_missing(&keys), join_all(others)).await;
         for ((position, _), reply) in missing.into_iter().zip(replies) {
             match reply {
                 // A value that was set and has become stale since the read is read again, with its tags.
@@ -675,9 +684,14 @@ impl<'a, 'n> Call<'a, 'n> {
         }
     }
 
-    /// Makes vacancies of the claims. Their tags are read once for all, and after the claims were made.
+    /// Makes vacancies of the claims. Their tags are read once for all: with a claim, or else now.
     async fn begin(&mut self) {
-        let (cache, tags, mut releases) = (self.cache, self.cache.hold_tags().await, Vec::new());
+        let (cache, mut releases) = (self.cache, Vec::new());
+        let ahead = |entry: &mut Entry<'_>| if let Held::Lease(lease) = &mut entry.held { lease.tags.take() } else { None };
+        let tags = match self.entries.iter_mut().find_map(ahead) {
+            Some(tags) => cache.inner.store.charge_request().and(*tags),
+            None => cache.hold_tags(&cache.inner.store).await,
+        };
         for position in 0..self.entries.len() {
             let Some((_, key, Action::Begin)) = self.at(position) else { continue };
             if let Some(near) = self.near {
@@ -836,15 +850,15 @@ impl<'a, 'n> Call<'a, 'n> {
 impl Claimant<'_> {
     /// Claims entries that are probably missing.
     async fn claim_missing(self, keys: &[&str]) -> Vec<Result<ClaimReply, Error>> {
-        let claim = |keys| self.ask(keys, Question { expected: Expected::Nothing, largest: Some(0), ..Question::default() });
+        let question = Question { expected: Expected::Nothing, largest: Some(0), ..Question::default() };
         match keys.len() {
             0 => return Vec::new(),
-            1..=CHUNK_CLAIMS => return claim(keys).await,
+            1..=CHUNK_CLAIMS => return self.ask(keys, question).await,
             _ => {}
         }
         let mut requests = OrderedFutures::default();
         for keys in keys.chunks(CHUNK_CLAIMS) {
-            requests.send(claim(keys)).await;
+            requests.send(self.ask_without_tags(keys, question)).await;
         }
         requests.all().await.into_iter().flatten().collect()
     }

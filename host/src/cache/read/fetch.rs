@@ -1,9 +1,10 @@
 //! Reads entries from the store: within the memory of a guest, and without those that a tag has invalidated.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, try_join, try_join_all};
+use futures_util::future::{FutureExt as _, join_all, try_join, try_join_all};
 
 use super::rules::Purpose;
 use crate::account::Account;
@@ -11,6 +12,7 @@ use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
 use crate::cache::faults::is_mistake;
 use crate::cache::freshness::{Freshness, freshness_at};
 use crate::cache::near::{CopyLifetime, NearCache};
+use crate::cache::tags::{InvalidatedEntry, TagStates};
 use crate::cache::{CHUNK_ENTRIES, Cache};
 use crate::envelope::{EntryHeader, is_tagged, tags};
 use crate::error::Error;
@@ -27,6 +29,9 @@ pub(super) enum Fetched {
     Failed(Error),
 }
 
+/// The bytes of an entry, and for how long its value can be copied.
+type Copyable = (Option<Bytes>, Option<CopyLifetime>);
+
 /// How a list of entries is read.
 #[derive(Clone, Copy)]
 pub(super) struct Fetch<'a> {
@@ -39,22 +44,64 @@ pub(super) struct Fetch<'a> {
 
 impl Cache {
     /// Reads an entry. Memory is reserved for it and for its value.
-    pub(super) async fn fetch_one(&self, key: &str, near: Option<&NearCache>, reserved: &mut Reservation) -> Fetched {
+    ///
+    /// A caller that claims a missing entry gives a place for an `invalidated` one, and deletes that entry with its claim.
+    pub(super) async fn fetch_one(
+        &self,
+        key: &str,
+        near: Option<&NearCache>,
+        reserved: &mut Reservation,
+        invalidated: Option<&mut Option<Box<InvalidatedEntry>>>,
+    ) -> Fetched {
         let fetch = async {
-            let (stored, lifetime) = match near.and_then(|near| self.begin_copy(near, key)) {
-                None => (self.fetch_reserved(key, reserved).await?, None),
-                // Boxed, so that reads without a near cache do not reserve room for this future.
-                Some(token) => {
-                    // Both are one round trip. The value does not depend on its lifetime, which a server that pauses writes does not tell.
-                    let ttl = async { Ok(self.inner.store.prepaid().ttl(key).await.ok()) };
-                    let (stored, ttl) = Box::pin(try_join(self.fetch_reserved(key, reserved), ttl)).await?;
-                    let fresh = stored.as_deref().and_then(|stored| self.copyable_for(stored));
-                    (stored, fresh.and_then(|fresh| CopyLifetime::new(token, fresh, ttl?)))
-                }
+            let (stored, lifetime) = if self.tags.is_empty() {
+                let (stored, lifetime) = self.fetch_unchecked(key, near, reserved).await?;
+                (self.validate(key, stored).await?, lifetime)
+            } else {
+                // Boxed, so that reads without tags do not reserve room for this future.
+                self.fetch_with_tags(key, near, reserved, invalidated).boxed().await?
             };
-            Ok(self.validate(key, stored).await?.map_or(Fetched::Missing, |stored| Fetched::Entry(stored, lifetime)))
+            Ok(stored.map_or(Fetched::Missing, |stored| Fetched::Entry(stored, lifetime)))
         };
         fetch.await.unwrap_or_else(Fetched::Failed)
+    }
+
+    async fn fetch_with_tags(
+        &self,
+        key: &str,
+        near: Option<&NearCache>,
+        reserved: &mut Reservation,
+        invalidated: Option<&mut Option<Box<InvalidatedEntry>>>,
+    ) -> Result<Copyable, Error> {
+        let needs_tags = |read: &Result<Copyable, Error>| matches!(read, Ok((Some(stored), _)) if self.names_tags_of(stored));
+        let (read, ahead) = self.read_with_tags(pin!(self.fetch_unchecked(key, near, reserved)), needs_tags).await;
+        let (stored, lifetime) = read?;
+        let (Some(entry), Some(ahead)) = (&stored, ahead) else { return Ok((self.validate(key, stored).await?, lifetime)) };
+        let is_valid = match (ahead?.changed_tag(entry), invalidated) {
+            (Some(tag), Some(place)) => {
+                *place = self.invalidated_entry(entry, tag).await?.map(Box::new);
+                place.is_none()
+            }
+            (Some(_), None) if self.is_invalidated_after_all(entry).await? => {
+                self.delete_invalidated(key, entry.clone()).await;
+                false
+            }
+            _ => true,
+        };
+        Ok((stored.filter(|_| is_valid), lifetime))
+    }
+
+    /// Reads an entry and the lifetime of its copy, without checking its tags.
+    async fn fetch_unchecked(&self, key: &str, near: Option<&NearCache>, reserved: &mut Reservation) -> Result<Copyable, Error> {
+        let Some(token) = near.and_then(|near| self.begin_copy(near, key)) else {
+            return Ok((self.fetch_reserved(key, reserved).await?, None));
+        };
+        // Both are one round trip. The value does not depend on its lifetime, which a server that pauses writes does not tell.
+        let ttl = async { Ok(self.inner.store.prepaid().ttl(key).await.ok()) };
+        // Boxed, so that reads without a near cache do not reserve room for this future.
+        let (stored, ttl) = Box::pin(try_join(self.fetch_reserved(key, reserved), ttl)).await?;
+        let fresh = stored.as_deref().and_then(|stored| self.copyable_for(stored));
+        Ok((stored, fresh.and_then(|fresh| CopyLifetime::new(token, fresh, ttl?))))
     }
 
     /// Reads entries, each with its own result. Also returns the memory for them and for their values.
@@ -62,7 +109,12 @@ impl Cache {
         let mut reserved = Reservation::of(fetch.memory);
         let tokens: Vec<_> =
             fetch.near.map(|near| keys.iter().map(|key| self.begin_copy(near, key)).collect()).unwrap_or_default();
-        let mut fetched = match self.fetch_together(keys, fetch, &mut reserved).await {
+        let needs_tags = |read: &Result<Vec<Fetched>, Error>| {
+            let mut tagged = read.iter().flatten().filter_map(Fetched::tagged).peekable();
+            tagged.peek().is_some() && tagged.all(|stored| self.names_tags_of(stored))
+        };
+        let (read, ahead) = self.read_with_tags(pin!(self.fetch_together(keys, fetch, &mut reserved)), needs_tags).await;
+        let mut fetched = match read {
             Ok(fetched) => fetched,
             Err(error) if keys.len() > 1 && matches!(fetch.purpose, Purpose::Lookup(_)) && !is_mistake(&error) => {
                 Box::pin(self.fetch_usable(keys, fetch, &mut reserved, error)).await
@@ -70,7 +122,7 @@ impl Cache {
             Err(error) => vec![Fetched::Failed(error); keys.len()],
         };
         if self.has_envelope() && fetched.iter().any(Fetched::has_tags) {
-            self.validate_fetched(keys, &mut fetched).await;
+            self.validate_fetched(keys, &mut fetched, ahead).await;
         }
         if fetch.near.is_none() {
             let read = keys.iter().zip(&fetched).filter(|(_, fetched)| !matches!(fetched, Fetched::Failed(_)));
@@ -229,10 +281,16 @@ impl Cache {
     }
 
     /// Removes the entries that a tag has invalidated. Tags that cannot be read concern only the entries with tags.
-    async fn validate_fetched(&self, keys: &[String], fetched: &mut [Fetched]) {
+    async fn validate_fetched(&self, keys: &[String], fetched: &mut [Fetched], ahead: Option<Result<TagStates<'_>, Error>>) {
         let tags_of = |fetched: &Fetched| if let Fetched::Entry(stored, _) = fetched { tags(stored) } else { Vec::new() };
         let (tagged, mut deletions): (Vec<_>, _) = (fetched.iter().map(tags_of).collect(), Vec::new());
-        let states = self.tag_states(&self.inner.store, tagged.iter().flatten()).await;
+        let states = match ahead {
+            None => self.tag_states(&self.inner.store, tagged.iter().flatten()).await,
+            Some(Ok(ahead)) if !tagged.iter().flatten().all(|tag| ahead.is_current(tag)) => {
+                self.tag_states(&self.inner.store.prepaid(), tagged.iter().flatten()).await
+            }
+            Some(ahead) => ahead,
+        };
         for ((key, tags), fetched) in keys.iter().zip(&tagged).zip(fetched).filter(|(_, fetched)| fetched.has_tags()) {
             match (&states, &*fetched) {
                 (Ok(states), Fetched::Entry(stored, _)) if !tags.iter().all(|tag| states.is_current(tag)) => {
@@ -253,6 +311,10 @@ impl Fetched {
     }
 
     fn has_tags(&self) -> bool {
-        matches!(self, Self::Entry(stored, _) if is_tagged(stored))
+        self.tagged().is_some()
+    }
+
+    fn tagged(&self) -> Option<&Bytes> {
+        if let Self::Entry(stored, _) = self { is_tagged(stored).then_some(stored) } else { None }
     }
 }

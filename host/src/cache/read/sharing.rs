@@ -24,6 +24,7 @@ use super::rules::{Event, Purpose};
 use crate::cache::Cache;
 use crate::cache::budget::read_memory::Reservation;
 use crate::cache::freshness::Freshness;
+use crate::cache::tags::InvalidatedEntry;
 use crate::envelope::is_tagged;
 use crate::error::Error;
 use crate::util::lock;
@@ -77,12 +78,13 @@ struct Leader<'a> {
 }
 
 impl Cache {
-    /// Reads an entry, and decodes it if it is fresh. Memory is reserved for both.
+    /// Reads an entry, and decodes it if it is fresh. Memory is reserved for both. [`Cache::fetch_one`] explains `invalidated`.
     pub(super) async fn read_shared(
         &self,
         key: &str,
         purpose: Purpose,
         reserved: &mut Reservation,
+        invalidated: &mut Option<Box<InvalidatedEntry>>,
     ) -> (Event, Option<Result<Bytes, Error>>) {
         let (shard, hash) = self.inner.ongoing.reads.shard_of(key);
         let (mut leader, mut followed) = (None, None);
@@ -100,7 +102,9 @@ impl Cache {
         let (fetched, shared_value) = if let Some(followed) = followed {
             followed
         } else {
-            let (mut fetch, mut mark) = (pin!(self.fetch_one(key, None, reserved)), None);
+            // A follower can be a get, which needs a final answer.
+            let claims = matches!(purpose, Purpose::Lookup(_)) && !leader.as_ref().is_some_and(Leader::has_followers);
+            let (mut fetch, mut mark) = (pin!(self.fetch_one(key, None, reserved, claims.then_some(invalidated))), None);
             let fetched = poll_fn(|cx| {
                 let polled = fetch.as_mut().poll(cx);
                 // A store in memory answers at once, so its readers never wait for each other.
@@ -141,7 +145,7 @@ impl Cache {
             tokio::select! {
                 biased;
                 Some(reply) = read.reply.wait(), if self.inner.store.account().is_none() => reply,
-                own = Box::pin(self.fetch_one(&read.key, None, reserved)) => return Some((own, None)),
+                own = Box::pin(self.fetch_one(&read.key, None, reserved, None)) => return Some((own, None)),
             }
         };
         let SharedReply { stored, value } = reply.clone();

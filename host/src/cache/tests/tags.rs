@@ -3,6 +3,7 @@
 use super::*;
 use crate::envelope::{TagState, is_tagged};
 use crate::names::tag_key;
+use crate::store::unreliable::{Fate, Fault, Op, UnreliableStore};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_mins(10);
@@ -23,6 +24,11 @@ fn both() -> [Cache; 2] {
 fn herds() -> [Cache; 2] {
     let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
     two(&CacheSettings::default().herd(herd).expire(10 * SECOND)).1
+}
+
+/// A store at which the request with this number arrives after two seconds.
+fn with_late_request(late: u64) -> Arc<UnreliableStore> {
+    Arc::new(UnreliableStore::new(move |number, _| if number == late { Fate::Late(2 * SECOND) } else { Fate::Done }))
 }
 
 async fn vacancy(cache: &Cache) -> Vacancy {
@@ -294,6 +300,49 @@ async fn get_or_insert_stores_the_value_with_its_tags() {
     });
     assert_eq!(invalidating.await, Ok(4), "the caller gets what it computed");
     assert!(!there.exists("b").await.unwrap(), "and nobody else");
+}
+
+#[tokio::test(start_paused = true)]
+async fn entry_that_is_newer_than_the_tags_that_were_read_ahead_stays() {
+    for call in ["get", "lookup", "get_many"] {
+        let store = with_late_request(0);
+        let [here, there] = [(); 2].map(|()| Caches::new(store.clone()).cache("pages").open().unwrap().with_tags(["x"]).unwrap());
+        let read = async {
+            match call {
+                "get" => here.get("a").await.unwrap(),
+                "lookup" => here.get_or_insert_with("a", || async { 2 }).await.ok(),
+                _ => here.get_many(["a"]).await.unwrap()[0],
+            }
+        };
+        let set = async {
+            tokio::time::sleep(SECOND).await;
+            there.set("a", &1, None).await.unwrap();
+        };
+        assert_eq!((tokio::join!(read, set).0, there.get("a").await), (Some(1), Ok(Some(1))), "{call}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tags_that_are_read_ahead_delay_no_entry_without_them() {
+    let store = Arc::new(UnreliableStore::slow());
+    let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
+    cache.set("a", &1, None).await.unwrap();
+    store.fail(Op::GetMany, Fault::Late(2 * LONG), usize::MAX);
+    assert_eq!(tokio::time::timeout(LONG, read(&cache.with_tags(["x"]).unwrap())).await, Ok(Some(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn tags_of_a_lost_claim_spend_no_write_quota() {
+    let store = with_late_request(1);
+    let open =
+        |bytes| Caches::new(store.clone()).with_write_quota(bytes).cache("pages").open().unwrap().with_tags(["x"]).unwrap();
+    let (winner, loser) = (open(None), open(Some(1_000)));
+    let overtake = async {
+        tokio::time::sleep(SECOND).await;
+        vacancy(&winner).await
+    };
+    let (lost, _won) = tokio::join!(loser.lookup::<u8>("a", Duration::ZERO), overtake);
+    assert!(matches!(lost, Ok(Found::Busy)) && loser.may_write(1_000), "{lost:?}");
 }
 
 #[tokio::test]

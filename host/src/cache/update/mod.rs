@@ -139,7 +139,7 @@ impl Cache {
         self.update_if_held(None, &key.into(), function).await
     }
 
-    /// [`Cache::update`] for the only holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
+    /// [`Cache::update`] for the only holder of a lock. It checks the lock after the read, and so never replaces the value of
     /// a later holder. The lock can be in another store.
     ///
     /// # Errors
@@ -209,11 +209,7 @@ impl Cache {
         let (mut value, mut revision) = Revision::read(self, key).await?;
         loop {
             let (result, change, expire) = self.compute_change(value.take().as_deref(), &mut function)?;
-            // Before the read, the answer would prove nothing: the value could already be that of the next holder.
-            if let Some(guard) = guard {
-                guard.check_held().await.map_err(Error::not_written)?;
-            }
-            let Committed::Conflict(newer) = revision.commit(change, expire, &self.tags).await? else { return Ok(result) };
+            let Committed::Conflict(newer) = revision.commit(change, expire, &self.tags, guard).await? else { return Ok(result) };
             value = newer;
         }
     }

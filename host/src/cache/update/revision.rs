@@ -19,7 +19,8 @@ use crate::cache::{Cache, Key};
 use crate::clock::{MAX_TIME, Millis, after};
 use crate::envelope::{EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
-use crate::store::{Replacement, Reply, SwapRequest, Ttl};
+use crate::lock::LockHolder;
+use crate::store::{LockKeys, Replacement, Reply, SwapRequest, Token, Ttl};
 use crate::util::backoff::{conflict_pause, random};
 
 /// `change` of the contract.
@@ -65,6 +66,9 @@ struct Seen {
     /// When the read began.
     at: Instant,
 }
+
+/// A lock, and the token that has to hold it.
+type Hold<'a> = (&'a LockKeys, &'a Token);
 
 struct NextEntry {
     bytes: Bytes,
@@ -115,22 +119,41 @@ impl Revision {
         change: CborChange,
         expire: Option<Duration>,
         tags: &'a [String],
+        guard: Option<&'a dyn LockHolder>,
     ) -> Reply<'a, Committed> {
         let cache = self.cache.clone();
         Box::pin(async move {
+            // After a conflict the lock is asked by itself, in case the store has refused to do both.
+            let is_first_set = self.conflicts == 0 && matches!(change, CborChange::Set(_));
+            let hold = guard.filter(|_| is_first_set).and_then(|guard| guard.token_in(&*cache.inner.store.free));
+            // Before the read, the answer would prove nothing: the value could already be that of the next holder.
+            check_held(guard.filter(|_| hold.is_none())).await?;
             let commit = async {
-                match self.attempt(change, expire, tags).await? {
-                    Some(done) => Ok(done),
-                    None => Box::pin(self.read_again()).await.map(Committed::Conflict),
+                if let Some(done) = self.attempt_under(hold, change, expire, tags).await? {
+                    return Ok(done);
                 }
+                // The swap does not say which of its conditions has failed.
+                check_held(hold.and(guard)).await?;
+                Box::pin(self.read_again()).await.map(Committed::Conflict)
             };
             cache.timed(Operation::Commit, commit).await
         })
     }
 
     /// `None` for a conflict.
-    pub(super) async fn attempt(
+    pub(super) fn attempt(
         &self,
+        change: CborChange,
+        expire: Option<Duration>,
+        tags: &[String],
+    ) -> impl Future<Output = Result<Option<Committed>, Error>> {
+        self.attempt_under(None, change, expire, tags)
+    }
+
+    /// The same, where a new value also needs this hold.
+    async fn attempt_under(
+        &self,
+        hold: Option<Hold<'_>>,
         change: CborChange,
         expire: Option<Duration>,
         tags: &[String],
@@ -160,7 +183,7 @@ impl Revision {
             None => Replacement::SameExpiry(&bytes),
         };
         let prepaid = (self.is_prepaid && self.conflicts == 0).then(|| cache.inner.store.prepaid());
-        if !cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new).await? {
+        if !cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new, hold).await? {
             return Ok(None);
         }
         // The update has happened, so this is not its error.
@@ -272,15 +295,22 @@ impl Cache {
 
     /// Replaces an entry if it is still the one in `seen`, and returns whether it did. `key` is the store's.
     pub(in crate::cache) async fn swap(&self, key: &str, seen: Option<&Bytes>, new: Replacement<'_>) -> Result<bool, Error> {
-        self.swap_at(&self.inner.store, key, seen, new).await
+        self.swap_at(&self.inner.store, key, seen, new, None).await
     }
 
-    async fn swap_at(&self, store: &MeteredStore, key: &str, seen: Option<&Bytes>, new: Replacement<'_>) -> Result<bool, Error> {
+    async fn swap_at(
+        &self,
+        store: &MeteredStore,
+        key: &str,
+        seen: Option<&Bytes>,
+        new: Replacement<'_>,
+        hold: Option<Hold<'_>>,
+    ) -> Result<bool, Error> {
         let (request, metrics) = (SwapRequest { key, seen, is_exact: !self.has_envelope(), new }, &self.inner.metrics);
         self.count_bytes(std::iter::once(request.written_bytes()))?;
         let _invalidation = self.invalidate_local(std::slice::from_ref(&request));
         let answer_claim = self.claim_answer(key);
-        if !store.swap(request).await? {
+        if !hold.map_or_else(|| store.swap(request), |(lock, token)| store.swap_if_held(request, lock, token)).await? {
             return Ok(false);
         }
         answer_claim();
@@ -290,6 +320,11 @@ impl Cache {
         }
         Ok(true)
     }
+}
+
+async fn check_held(guard: Option<&dyn LockHolder>) -> Result<(), Error> {
+    let Some(guard) = guard else { return Ok(()) };
+    guard.check_held().await.map_err(Error::not_written)
 }
 
 /// The times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.

@@ -312,6 +312,14 @@ impl HeldState {
         Ok(store.sight(&self.lock).await?.is_none_or(|seen| seen.holders.iter().all(|holder| holder.fence != Some(self.fence))))
     }
 
+    /// Whether the token in the lock's key shows that nobody else has held the lock until now. After the lease, there can be a gap.
+    pub(in crate::lock) fn is_proved_by_token(&self) -> bool {
+        self.quorum.is_none()
+            && !self.token.has_stray_request()
+            && self.lock.share().is_alone()
+            && self.lease().is_ok_and(|lease| !lease.is_over(Instant::now()))
+    }
+
     /// An answer of the store, unless it is about a later hold of the same token.
     pub(in crate::lock) async fn unless_gap(&self, store: &dyn Store, status: LeaseStatus) -> Result<LeaseStatus, Error> {
         Ok(if status != LeaseStatus::No && self.has_gap(store).await? { LeaseStatus::No } else { status })

@@ -7,7 +7,7 @@ use super::work;
 use crate::error::StageFault;
 use crate::stage::{Compressor, MaybeReady};
 
-/// The built-in compressor `lz4`. It is several times as fast as `zlib`, and saves less.
+/// The built-in compressor `lz4`. It is faster than `zlib`, and saves less.
 ///
 /// It writes the size of the value in four little-endian bytes, and one LZ4 block. Values under 64 bytes, and values that would not
 /// become smaller, are stored uncompressed.

@@ -11,7 +11,7 @@ use super::settings::LoadedSettings;
 use super::state::InstanceState;
 
 /// The versions whose stages have the functions below, the newest first.
-const VERSIONS: [&str; 6] = ["1.2.0", "1.1.0", "1.0.0", "0.2.1", "0.2.0", "0.1.0"];
+const VERSIONS: [&str; 7] = ["1.3.0", "1.2.0", "1.1.0", "1.0.0", "0.2.1", "0.2.0", "0.1.0"];
 
 /// The interfaces of stages.
 const STAGES: [&str; 3] = ["identity", "serializer", "compressor"];

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bellwether::cache::contract::{CborChange, Revision, WriteOptions, commit, revise};
-use bellwether::lock::Guard;
+use bellwether::lock::contract::AnyGuard;
 use wasmtime::component::{Component, Linker, Resource, ResourceType};
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, Result, Store};
 
@@ -17,7 +17,7 @@ use crate::{BASE_PRICE, Native};
 mod contract {
     wasmtime::component::bindgen!({
         path: "../../wit/sync",
-        interfaces: "import bellwether:sync/cache@1.2.0; import bellwether:sync/lock@1.2.0;",
+        interfaces: "import bellwether:sync/cache@1.3.0; import bellwether:sync/lock@1.3.0;",
     });
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct BareHost {
 struct State {
     native: Arc<Native>,
     lock_name: String,
-    guard: Option<Guard>,
+    guard: Option<Arc<AnyGuard>>,
     revision: Option<Revision>,
 }
 
@@ -82,7 +82,7 @@ fn encode(number: u32) -> Result<Vec<u8>> {
 fn add_caches(linker: &mut Linker<State>) -> Result<()> {
     type This = Resource<cache::Cache>;
     type Read = Resource<cache::Revision>;
-    let mut to = linker.instance("bellwether:sync/cache@1.2.0")?;
+    let mut to = linker.instance("bellwether:sync/cache@1.3.0")?;
     to.resource("extension", ResourceType::host::<cache::Extension>(), |_, _| Ok(()))?;
     to.resource("vacancy", ResourceType::host::<cache::Vacancy>(), |_, _| Ok(()))?;
     to.resource("revision", ResourceType::host::<cache::Revision>(), |_, _| Ok(()))?;
@@ -102,6 +102,14 @@ fn add_caches(linker: &mut Linker<State>) -> Result<()> {
             Ok(answer((sold, Read::new_own(0))))
         })
     })?;
+    to.resource("guard", ResourceType::host::<lock::Guard>(), |_, _| Ok(()))?;
+    to.func_wrap("[method]revision.require-held", |store, _: (Read, Resource<lock::Guard>)| {
+        let State { revision: Some(revision), guard: Some(guard), .. } = store.data() else {
+            wasmtime::bail!("the plugin has no guard")
+        };
+        revision.require_held(guard);
+        Ok(())
+    })?;
     to.func_wrap_async("[method]revision.commit", |mut store, (_, change, _): (Read, cache::Change, cache::CommitOptions)| {
         Box::new(async move {
             if let (Some(revision), cache::Change::Set(sold)) = (store.data_mut().revision.take(), change) {
@@ -114,7 +122,7 @@ fn add_caches(linker: &mut Linker<State>) -> Result<()> {
 
 /// The plugin has one lock at a time.
 fn add_locks(linker: &mut Linker<State>) -> Result<()> {
-    let mut to = linker.instance("bellwether:sync/lock@1.2.0")?;
+    let mut to = linker.instance("bellwether:sync/lock@1.3.0")?;
     to.resource("extension", ResourceType::host::<lock::Extension>(), |_, _| Ok(()))?;
     to.resource("lock", ResourceType::host::<lock::Lock>(), |_, _| Ok(()))?;
     to.resource("guard", ResourceType::host::<lock::Guard>(), |_, _| Ok(()))?;
@@ -126,14 +134,8 @@ fn add_locks(linker: &mut Linker<State>) -> Result<()> {
     to.func_wrap_async("[method]lock.acquire", |mut store, _: (Resource<lock::Lock>, types::Wait)| {
         Box::new(async move {
             let state = store.data_mut();
-            state.guard = Some(state.native.locks.lock(&state.lock_name).acquire().await?);
+            state.guard = Some(Arc::new(AnyGuard::OneName(state.native.locks.lock(&state.lock_name).acquire().await?)));
             Ok(answer(Some(Resource::<lock::Guard>::new_own(0))))
-        })
-    })?;
-    to.func_wrap_async("[method]guard.remaining", |store, _: (Resource<lock::Guard>,)| {
-        Box::new(async move {
-            let Some(guard) = &store.data().guard else { wasmtime::bail!("the plugin has no guard") };
-            Ok(answer(guard.remaining().await?.map(bellwether::clock::millis)))
         })
     })?;
     to.func_wrap_async("[method]guard.release", |mut store, _: (Resource<lock::Guard>,)| {

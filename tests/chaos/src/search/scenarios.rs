@@ -170,6 +170,7 @@ fn of_caches() -> Vec<Scenario> {
     add("unreadable", plain, &[K(B, Spoil), K(A, Lookup), K(B, Delete), K(A, Fill), K(B, Get)]);
     add("invalidate", tagged, &[K(B, Set), K(B, Invalidate), K(A, Lookup), K(B, Invalidate), K(A, Fill), K(B, Get)]);
     add("invalidate-filled", tagged, &[K(A, Lookup), K(A, Fill), K(B, Invalidate), K(B, Lookup)]);
+    add("invalidate-race", tagged, &[K(B, Set), K(B, Invalidate), K(A, Compute), K(B, Compute), K(C, Invalidate), K(A, Get)]);
     add("failure", plain, &[K(A, Lookup), K(B, Delete), K(A, Fail), K(B, Lookup)]);
     add(
         "failure-tag",

@@ -22,6 +22,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             locks::handing_over()?;
             locks::kinds()?;
         }
+        Some("tagged-page") => {
+            let pages = bellwether_guest::blocking::Cache::open("pages")?.with_tags(["news", "user:1"]);
+            assert_eq!(pages.get_or_insert_with("home", || 1)?, 1);
+        }
         other => return Err(format!("there is no subject {other:?}").into()),
     }
     println!("works");

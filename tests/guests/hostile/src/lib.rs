@@ -24,7 +24,7 @@ mod bindings {
     wit_bindgen::generate!({
         path: "../../../wit",
         world: "guest",
-        with: { "bellwether:core/types@1.2.0/error": crate::contract::Error },
+        with: { "bellwether:core/types@1.3.0/error": crate::contract::Error },
     });
     // Linkers for native targets reject the names of these exports.
     #[cfg(target_family = "wasm")]
@@ -60,6 +60,7 @@ impl bindings::exports::wasi::cli::run::Guest for Hostile {
             ["queue-and-trap", count] => updates::queue_and_trap(count.parse().unwrap()).await,
             ["flood-updates"] => updates::flood().await,
             ["commit-often", count] => updates::commit_often(count.parse().unwrap()).await,
+            ["commit-without-guard"] => updates::commit_without_guard().await,
             ["huge-updates"] => updates::huge_values().await,
             ["extreme-counters"] => updates::extreme_counters().await,
             ["extreme-rates"] => updates::extreme_rates().await,

@@ -3,6 +3,7 @@
 use futures_util::future::{join_all, poll_immediate};
 
 use crate::bindings::bellwether::core::cache::{Applied, Cache, Change, CommitOutcome, LimitAction, Operation, Revision};
+use crate::bindings::bellwether::core::lock::{Lock, Wait};
 use crate::bindings::bellwether::core::types::ErrorKind;
 use crate::contract::{Error, commit_options, entry_options, set_options, take_options};
 use crate::{ends, open_cache};
@@ -73,6 +74,21 @@ pub(crate) async fn commit_often(count: usize) {
     let answers = join_all((0..count).map(|_| revision.commit(Change::Increment(1), commit_options(None)))).await;
     let refused = answers.iter().filter(|answer| matches!(answer, Err(Error { kind: ErrorKind::Invalid, .. }))).count();
     println!("{refused} refused, {:?}", cache.get_one("once".to_owned(), None).await);
+}
+
+/// Gives a revision one guard many times, and commits after the end of that guard. The lock has to be free then.
+pub(crate) async fn commit_without_guard() {
+    let (cache, lock) = (open_cache("updates"), Lock::named("dropped").unwrap());
+    for change in [Change::Set(vec![1]), Change::Increment(1), Change::Delete, Change::Keep] {
+        let (revision, guard) = (revise(&cache, "unguarded").await.unwrap(), lock.acquire(Wait::Forever).await.unwrap().unwrap());
+        (0..1_000).for_each(|_| revision.require_held(&guard));
+        drop(guard);
+        let next = lock.acquire(Wait::Forever).await.unwrap().unwrap();
+        assert_refused(revision.commit(change.clone(), commit_options(None)).await, ErrorKind::NotHeld);
+        revision.require_held(&next);
+        assert_refused(revision.commit(change, commit_options(None)).await, ErrorKind::Invalid);
+    }
+    println!("stored: {:?}", cache.exists("unguarded".to_owned(), None).await);
 }
 
 /// Passes values of 17 MiB, and values that nest a million times.

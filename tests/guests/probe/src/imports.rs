@@ -61,6 +61,7 @@ impl Handles {
             "guard.hand-over" => keep(guard.hand_over().await?),
             "vacancy.fill" => assert!(vacancy.fill_one(vec![2], None).await?),
             "vacancy.fail" => assert!(vacancy.fail("no luck".to_owned(), Some(3_600_000)).await?.recorded),
+            "revision.require-held" => revision.require_held(guard),
             "revision.commit" => keep(revision.commit(Change::Set(vec![2]), commit_options(None)).await?),
             "cache.open" => keep(Cache::named("pages")?),
             "cache.value-form" => keep(cache.value_form()),

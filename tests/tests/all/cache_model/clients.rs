@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::Locks;
 use bellwether::cache::{
     self, Cache, CacheSettings, Caches, Change, Content, EncryptionKey, Found, Herd, KeySet, Keyring, NearLimits, Rate,
     RewriteOptions, Ttl, Vacancy, contract,
@@ -46,6 +47,8 @@ pub(crate) struct Clients {
 struct Client {
     caches: Caches,
     cache: Cache,
+    /// Every second client updates under a lock, which changes no result.
+    locks: Option<Locks>,
     vacancies: HashMap<Key, VecDeque<Vacancy>>,
 }
 
@@ -65,7 +68,7 @@ impl Clients {
             let compressors = ["zlib", "lz4"];
             let caches = caches.with_defaults(settings.compressor(compressors[who % 2]).reads_compressors(compressors)).unwrap();
             let cache = caches.cache(name).herd(herd).near(who == NEAR).open().unwrap();
-            Client { caches, cache, vacancies: HashMap::new() }
+            Client { caches, cache, locks: (who % 2 == 0).then(|| Locks::new(store.clone())), vacancies: HashMap::new() }
         };
         Self { clients: stores.iter().enumerate().map(client).collect(), ambiguous: false }
     }
@@ -161,7 +164,8 @@ impl Clients {
                 Outcome::Is(invalidated)
             }
             Operation::Update(who, key, update, life, tags) => {
-                let outcome = update.perform(&self.with_tags(*who, tags), key.full(), value, life.expire()).await.unwrap();
+                let (cache, locks) = (self.with_tags(*who, tags), self.clients[*who].locks.as_ref());
+                let outcome = update.perform(&cache, locks, key.full(), value, life.expire()).await.unwrap();
                 life.wait_for_expiry().await;
                 outcome
             }
@@ -228,6 +232,7 @@ impl Update {
     pub(crate) async fn perform(
         self,
         cache: &Cache,
+        locks: Option<&Locks>,
         key: cache::Key<'_>,
         value: u64,
         expire: Option<Duration>,
@@ -245,7 +250,13 @@ impl Update {
             seen = old;
             change
         };
-        cache.update(key, function).await?;
+        if let Some(locks) = locks {
+            let guard = locks.lock(cache.name()).acquire().await?;
+            cache.update_under(&guard, key, function).await?;
+            guard.release().await?;
+        } else {
+            cache.update(key, function).await?;
+        }
         Ok(Outcome::Values(vec![seen]))
     }
 }

@@ -86,7 +86,7 @@ fn model_knows_each_cache_function_of_the_contract() {
         Operation::Fill(..) | Operation::Compute(..) => "fill",
         Operation::Fail(..) => "fail",
         Operation::Invalidate(..) => "invalidate-tag",
-        Operation::Update(_, _, Update::Set | Update::Delete | Update::Keep, ..) => "revise commit",
+        Operation::Update(_, _, Update::Set | Update::Delete | Update::Keep, ..) => "revise commit require-held",
         Operation::Update(..) => "apply",
         Operation::Limit(..) => "limit take",
     };

@@ -101,7 +101,7 @@ impl Model {
                     Update::Touch | Update::SetIfAbsent => Outcome::Is(old.is_some() == (update == Update::Touch)),
                     _ => Outcome::Values(vec![old]),
                 };
-                assert_eq!(update.perform(&cache, "k".into(), new, None).await, Ok(expected));
+                assert_eq!(update.perform(&cache, None, "k".into(), new, None).await, Ok(expected));
                 match (update, &mut self.value) {
                     (Update::Delete, _) => *self = Self::default(),
                     (Update::Touch, None) | (Update::SetIfAbsent, Some(_)) => {}

@@ -161,3 +161,17 @@ async fn tagged_entry_is_not_kept_in_the_near_cache() {
         assert_eq!(near.get::<u8>("tagged").await.unwrap(), None, "an invalidated entry is read");
     }
 }
+
+#[tokio::test]
+async fn conditional_discard_keeps_an_entry_whose_tag_is_current() {
+    let server = Server::start().unwrap();
+    let (store, cache) = (StoreBuilder::new(server.url()).open().await.unwrap(), plain(&server.url()).await);
+    cache.with_tags(["x"]).unwrap().set("a", &1, None).await.unwrap();
+    let (key, tag) = ("cache:pages:a", "cache:pages:{}tag:x");
+    let seen = store.get(key).await.unwrap().unwrap();
+    for stays in [true, false] {
+        store.discard_if_invalidated(key, &seen, tag, bellwether::envelope::tags(&seen)[0].generation).await.unwrap();
+        assert_eq!(store.get(key).await.unwrap().is_some(), stays);
+        cache.invalidate_tag("x").await.unwrap();
+    }
+}

@@ -130,6 +130,7 @@ every_store! {
     updates::tag_of_an_update_lasts_as_long_as_a_touch_between_its_requests
     updates::late_update_fails_although_the_value_is_the_same_again
     updates::update_ends_a_computation_and_wakes_its_waiters
+    updates::update_under_a_lock_notices_a_conflict_and_a_silent_loss
     updates::updates_keep_no_stale_value_alive
     updates::update_of_a_wrong_entry_changes_nothing
     updates::rate_limiter_keeps_a_slow_key_only_for_the_pinned_expiry

@@ -208,3 +208,28 @@ pub(super) async fn rate_limiter_keeps_a_slow_key_only_for_the_pinned_expiry(sto
     let left = store.ttl(&format!("cache:{name}:{{}}rate:1/86400000/1:k")).await;
     assert!(matches!(left, Ok(Ttl::Remaining(left)) if HOUR / 2 < left && left <= HOUR), "{left:?}");
 }
+
+pub(super) async fn update_under_a_lock_notices_a_conflict_and_a_silent_loss(store: Shared, name: &str) {
+    use bellwether::lock::contract::AnyGuard;
+
+    let (cache, locks) = (open(&store, name, CacheSettings::default()), bellwether::Locks::new(store.clone()));
+    let guard = std::sync::Arc::new(AnyGuard::OneName(locks.lock(name).acquire().await.unwrap()));
+    let revise =
+        async || contract::revise(&cache, "k", None).await.inspect(|(_, revision)| revision.require_held(&guard)).unwrap().1;
+    let set = async |revision: &contract::Revision, value: u8| {
+        contract::commit(revision, CborChange::Set(vec![value].into()), WriteOptions::default()).await
+    };
+    assert!(matches!(set(&revise().await, 1).await, Ok(Committed::Done)));
+
+    let overtaken = revise().await;
+    cache.set("k", &2, None).await.unwrap();
+    assert!(matches!(set(&overtaken, 3).await, Ok(Committed::Conflict(Some(_)))));
+    assert!(matches!(set(&overtaken, 3).await, Ok(Committed::Done)));
+
+    let lost = revise().await;
+    let seen = locks.inspect(name).await.unwrap().remove(0);
+    locks.break_lock(&seen, &seen.holders()[0]).await.unwrap();
+    let _successor = bellwether::Locks::new(store.clone()).lock(name).acquire().await.unwrap();
+    assert!(matches!(set(&lost, 4).await, Err(bellwether::Error::NotHeld(_))));
+    assert_eq!((cache.get("k").await, guard.loss().is_some()), (Ok(Some(3)), true));
+}

@@ -103,10 +103,10 @@ async fn contract_of_an_own_world_works_beside_that_of_the_sdk() {
 }
 
 #[tokio::test]
-async fn contract_serves_a_guest_of_1_1_and_withstands_a_hostile_one() {
+async fn contract_serves_guests_of_1_1_and_1_2_and_withstands_a_hostile_one() {
     let server = bellwether_tests::Server::start().unwrap();
     let policy = crate::fixtures::granted().call_limits(bellwether::CallLimits::default().write_bytes(5_000));
-    for name in ["test-contract-1-1", "test-contract-hostile"] {
+    for name in ["test-contract-1-1", "test-contract-1-2", "test-contract-hostile"] {
         let runtime =
             Runtime::builder().code_cache(code_cache()).store(server.url()).prefix(format!("{name}:")).build().await.unwrap();
         let guest = unlisted(&runtime, policy.clone()).load(compiled(name)).await.unwrap();

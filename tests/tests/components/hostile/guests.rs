@@ -189,11 +189,12 @@ mod floods {
     use super::*;
 
     /// Kinds that compute for seconds before they end. With their low priority, that takes minutes beside other tests.
-    const KINDS: [(&str, &str, End); 8] = [
+    const KINDS: [(&str, &str, End); 9] = [
         ("20,000 open locks", "open 20000", End::Itself(0, "10000 opened, then Error::Limit(")),
         ("20,000 calls at once", "call 20000", End::Itself(0, "10000 of 20000 refused: Some(Error::Limit(\"calls in flight")),
         ("20,000 leaked revisions", "leak-revisions 20000", End::Itself(0, "9999 leaked, then Error::Limit(")),
         ("5,000 waiting updates, then a trap", "queue-and-trap 5000", End::Trap("unreachable")),
+        ("commits under a dropped guard", "commit-without-guard", End::Itself(0, "stored: Ok(false)")),
         ("1,000 commits of one revision", "commit-often 1000", End::Itself(0, "999 refused, Ok(Some([1]))")),
         ("1,000 locks, then return", "hold 1000 return", End::Itself(0, "1000 held")),
         ("1,000 locks, then exit", "hold 1000 exit", End::Itself(1, "1000 held")),

@@ -31,7 +31,7 @@ enum Need {
 }
 
 /// The needs are those of `docs/tenants.md` and `docs/reference/tenants.md`. A call has to succeed without any of the others.
-const IMPORTS: [(&str, &[Need]); 28] = [
+const IMPORTS: [(&str, &[Need]); 29] = [
     ("lock.open", &[Granted, Resources]),
     ("lock.acquire", &[Granted, Calls, Requests, Resources]),
     ("lock.available", &[Granted, Calls, Requests]),
@@ -48,6 +48,7 @@ const IMPORTS: [(&str, &[Need]); 28] = [
     ("vacancy.fill", &[Granted, Calls, WriteBytes]),
     ("vacancy.fail", &[Granted, Calls, WriteBytes]),
     ("revision.commit", &[Granted, Calls, Requests, WriteBytes]),
+    ("revision.require-held", &[]),
     ("cache.open", &[Granted, Resources]),
     ("cache.value-form", &[]),
     ("cache.get", &[Granted, Calls, Requests]),

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::super::lock::LockHolder;
 use super::Cache;
-use crate::error::{not_written, unanswered};
+use crate::error::unanswered;
 use crate::imports::blocking::{argument, cache as wit, lock};
 use crate::time::millis;
 use crate::{AsChange, Change, Result};
@@ -41,10 +41,10 @@ impl Cache {
         key: impl AsRef<str>,
         function: impl FnMut(Option<T>) -> R,
     ) -> Result<R> {
-        self.update_checked(key.as_ref(), function, || Ok(()))
+        self.update_checked(key.as_ref(), function, |_| {})
     }
 
-    /// [`Cache::update`] for the only holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
+    /// [`Cache::update`] for the only holder of a lock. It checks the lock after the read, and so never replaces the value of
     /// a later holder.
     ///
     /// # Errors
@@ -56,7 +56,7 @@ impl Cache {
         function: impl FnMut(Option<T>) -> R,
     ) -> Result<R> {
         let guard: &lock::Guard = guard.into().0;
-        self.update_checked(key.as_ref(), function, || guard.remaining().map(drop).map_err(not_written))
+        self.update_checked(key.as_ref(), function, |revision| revision.require_held(guard))
     }
 
     /// Adds to a counter, and returns the sum. A counter is an entry whose value is an integer. A missing one begins at 0, and gets the
@@ -100,14 +100,15 @@ impl Cache {
         Ok(matches!(applied, wit::Applied::Done))
     }
 
-    /// `check` is a function, so that a guest without locks does not import them.
+    /// `add_check` is a function, so that a guest without locks does not import them.
     fn update_checked<T: Serialize + DeserializeOwned, R: AsChange<T>>(
         &self,
         key: &str,
         mut function: impl FnMut(Option<T>) -> R,
-        check: impl Fn() -> Result<()>,
+        add_check: impl FnOnce(&wit::Revision),
     ) -> Result<R> {
         let (mut value, revision) = self.revise(key)?;
+        add_check(&revision);
         loop {
             let (old, original) = value.as_deref().map(|stored| self.format.decode_original(stored)).transpose()?.unzip();
             let result = function(old);
@@ -119,7 +120,6 @@ impl Cache {
                 Change::Delete => (wit::Change::Delete, None),
                 Change::Keep => (wit::Change::Keep, None),
             };
-            check()?;
             let wit::CommitOutcome::Conflict(newer) = self.commit(&revision, change, expire)? else { return Ok(result) };
             value = newer;
         }

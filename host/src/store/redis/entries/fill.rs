@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use redis::Value;
 
 use crate::error::Error;
+use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::{RequestError, integer};
 use crate::store::redis::scripts::entry_script::EntryScript;
 use crate::store::redis::scripts::request::Request;
-use crate::store::redis::{RedisStore, proxy};
-use crate::store::{FillRequest, WriteCondition};
+use crate::store::{EntryStore as _, FillRequest, WriteCondition};
 
 /// The most values and bytes in one script. The server serves nobody else meanwhile, for about 0.1 ms.
 const GROUP_VALUES: usize = 32;
@@ -39,9 +39,7 @@ impl RedisStore {
     }
 
     fn can_group(&self, fills: &[FillRequest]) -> bool {
-        proxy::has_all_keys(&self.executor)
-            && !self.has_shards.load(Ordering::Relaxed)
-            && fills.iter().all(|fill| matches!(fill.replaces, WriteCondition::Claimed(_)))
+        self.has_all_keys() && fills.iter().all(|fill| matches!(fill.replaces, WriteCondition::Claimed(_)))
     }
 
     /// `None` for a value that needs a script of its own, which tells why it is not stored, or that it is.

@@ -1,25 +1,26 @@
 //! The operations on entries.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
 use redis::Value;
 use tokio::sync::mpsc;
 
-use super::RedisStore;
 use super::connection::request_error::{RequestError, integer, unexpected_reply};
-use super::scripts::entry_script::{self, EntryScript, EntryTtl};
+use super::scripts::entry_script::{self, Condition, EntryScript, EntryTtl};
 use super::scripts::request::Request;
+use super::{RedisStore, proxy};
 use crate::clock::Millis;
-use crate::envelope::Tag;
+use crate::envelope::{Generation, Tag};
 use crate::error::{Corrupt, Error, Invalid};
 use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
 use crate::store::entries::within;
 use crate::store::{
     AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, InvalidationListener,
-    Reply, SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Tracking, Ttl, Watch,
+    LockKeys, Reply, SwapRequest, TagRequest, TagVersion, TakeRequest, Token, TouchOutcome, TouchRequest, Tracking, Ttl, Watch,
 };
 
 mod browse;
@@ -184,7 +185,7 @@ impl EntryStore for RedisStore {
 
     fn discard<'a>(&'a self, key: &'a str, seen: &'a Bytes) -> Reply<'a, ()> {
         async move {
-            let script = EntryScript::Discard(key, seen, self.waiter().publish);
+            let script = EntryScript::Discard(key, seen, self.waiter().publish, None);
             self.number(Request::Entry(script)).await.map(drop)
         }
         .boxed()
@@ -221,8 +222,34 @@ impl EntryStore for RedisStore {
 
     fn swap<'a>(&'a self, request: SwapRequest<'a>) -> Reply<'a, bool> {
         async move {
-            let reply = self.write_once(EntryScript::Swap(&request, self.waiter().publish)).await?;
+            let reply = self.write_once(EntryScript::Swap(&request, self.waiter().publish, None)).await?;
             Ok(integer(&reply).map_err(|fault| self.error(fault, request.key))? != 0)
+        }
+        .boxed()
+    }
+
+    fn has_all_keys(&self) -> bool {
+        proxy::has_all_keys(&self.executor) && !self.has_shards.load(Ordering::Relaxed)
+    }
+
+    fn swap_if_held<'a>(&'a self, request: SwapRequest<'a>, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, bool> {
+        async move {
+            let condition = Condition { key: lock.key(), value: token.as_str().as_bytes() };
+            self.write_if(EntryScript::Swap(&request, self.waiter().publish, Some(&condition))).await
+        }
+        .boxed()
+    }
+
+    fn discard_if_invalidated<'a>(
+        &'a self,
+        key: &'a str,
+        seen: &'a Bytes,
+        tag: &'a str,
+        generation: Generation,
+    ) -> Reply<'a, ()> {
+        async move {
+            let condition = Condition { key: tag, value: &generation.to_bytes() };
+            self.write_if(EntryScript::Discard(key, seen, self.waiter().publish, Some(&condition))).await.map(drop)
         }
         .boxed()
     }
@@ -230,7 +257,7 @@ impl EntryStore for RedisStore {
     fn swap_many<'a>(&'a self, requests: &'a [SwapRequest<'a>]) -> Reply<'a, Vec<bool>> {
         async move {
             let publish = self.waiter().publish;
-            let scripts: Vec<_> = requests.iter().map(|swap| Request::Entry(EntryScript::Swap(swap, publish))).collect();
+            let scripts: Vec<_> = requests.iter().map(|swap| Request::Entry(EntryScript::Swap(swap, publish, None))).collect();
             let replies = self.executor.call_all(scripts.into_iter()).await;
             let swapped = requests.iter().zip(replies).map(|(swap, reply)| {
                 Ok(reply.and_then(|reply| integer(&reply)).map_err(|fault| self.error(fault, swap.key))? != 0)
@@ -310,10 +337,26 @@ impl EntryStore for RedisStore {
 impl RedisStore {
     /// Runs a script that is not repeated after a lost reply. So a refusal of the server proves that it has not happened.
     async fn write_once(&self, script: EntryScript<'_>) -> Result<Value, Error> {
-        self.executor.call(&Request::Entry(script)).await.map_err(|fault| {
-            let (is_uncertain, error) = (fault.leaves_stray_request(), self.error(fault, script.key()));
-            if is_uncertain { error } else { error.not_written() }
-        })
+        self.executor.call(&Request::Entry(script)).await.map_err(|fault| self.write_error(fault, script.key()))
+    }
+
+    /// Runs a script with a condition, and returns whether it has written. A server may refuse the two keys together.
+    async fn write_if(&self, script: EntryScript<'_>) -> Result<bool, Error> {
+        match self.executor.call(&Request::Entry(script)).await {
+            Ok(reply) => Ok(integer(&reply).map_err(|fault| self.error(fault, script.key()))? != 0),
+            Err(fault) if fault.code() == "CROSSSLOT" => {
+                self.has_shards.store(true, Ordering::Relaxed);
+                Ok(false)
+            }
+            // The user can have the two keys through different selectors.
+            Err(fault) if fault.code() == "NOPERM" => Ok(false),
+            Err(fault) => Err(self.write_error(fault, script.key())),
+        }
+    }
+
+    fn write_error(&self, fault: RequestError, key: &str) -> Error {
+        let (is_uncertain, error) = (fault.leaves_stray_request(), self.error(fault, key));
+        if is_uncertain { error } else { error.not_written() }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Requests that run a script on an entry or a tag, and their replies.
 
+use std::fmt;
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
@@ -29,14 +30,14 @@ pub(crate) enum EntryScript<'a> {
     Abandon(ClaimRelease<'a>, &'static str),
     /// See `entry_delete.lua`.
     Delete(&'a str, &'static str),
-    /// See `entry_discard.lua`. The bytes are those of the entry to delete.
-    Discard(&'a str, &'a Bytes, &'static str),
+    /// See `entry_discard.lua`. The bytes are those of the entry to delete. The condition is for `if_invalidated.lua`.
+    Discard(&'a str, &'a Bytes, &'static str, Option<&'a Condition<'a>>),
     /// See `entry_ttl.lua`.
     Ttl(&'a str),
     /// See `entry_increment.lua`.
     Increment(&'a str, i64, Option<Millis>),
-    /// See `entry_swap.lua`.
-    Swap(&'a SwapRequest<'a>, &'static str),
+    /// See `entry_swap.lua`. The condition is for `if_held.lua`.
+    Swap(&'a SwapRequest<'a>, &'static str, Option<&'a Condition<'a>>),
     /// See `entry_add.lua`.
     Add(&'a str, &'a AddRequest),
     /// See `entry_touch.lua`.
@@ -49,7 +50,24 @@ pub(crate) enum EntryScript<'a> {
     Invalidate(&'a str),
 }
 
+/// A second key, which a script compares with a token or a generation before it begins.
+pub(crate) struct Condition<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) value: &'a [u8],
+}
+
+/// A token is a secret.
+impl fmt::Debug for Condition<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Condition").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
 impl<'a> EntryScript<'a> {
+    pub(crate) fn condition(self) -> Option<&'a Condition<'a>> {
+        if let Self::Discard(.., condition) | Self::Swap(.., condition) = self { condition } else { None }
+    }
+
     pub(crate) fn key(self) -> &'a str {
         match self {
             Self::Claim(key, ..)
@@ -61,7 +79,7 @@ impl<'a> EntryScript<'a> {
             | Self::Touch(key, _)
             | Self::Take(key, _)
             | Self::Invalidate(key) => key,
-            Self::Swap(swap, _) => swap.key,
+            Self::Swap(swap, ..) => swap.key,
             Self::Tag(tag) => &tag.key,
             Self::Fill(fill, _) => &fill.entry.key,
             Self::FillMany(fills, _) => fills.first().map_or("", |fill| &fill.entry.key),
@@ -78,10 +96,12 @@ impl<'a> EntryScript<'a> {
             Self::Renew(_) => &super::ENTRY_RENEW,
             Self::Abandon(..) => &super::ENTRY_ABANDON,
             Self::Delete(..) => &super::ENTRY_DELETE,
-            Self::Discard(..) => &super::ENTRY_DISCARD,
+            Self::Discard(.., None) => &super::ENTRY_DISCARD,
+            Self::Discard(..) => &super::ENTRY_DISCARD_IF_INVALIDATED,
             Self::Ttl(_) => &super::ENTRY_TTL,
             Self::Increment(..) => &super::ENTRY_INCREMENT,
-            Self::Swap(..) => &super::ENTRY_SWAP,
+            Self::Swap(.., None) => &super::ENTRY_SWAP,
+            Self::Swap(..) => &super::ENTRY_SWAP_IF_HELD,
             Self::Add(..) => &super::ENTRY_ADD,
             Self::Touch(..) => &super::ENTRY_TOUCH,
             Self::Take(..) => &super::RATE_TAKE,
@@ -94,11 +114,14 @@ impl<'a> EntryScript<'a> {
         let payload = match self {
             Self::Fill(fill, _) => fill.entry.bytes.len(),
             Self::FillMany(fills, publish) => return fill_many(fills, publish),
-            Self::Swap(swap, _) => swap.written_bytes() + swap.seen.map_or(0, Bytes::len),
+            Self::Swap(swap, ..) => swap.written_bytes() + swap.seen.map_or(0, Bytes::len),
             _ => 0,
         };
-        let mut command = Cmd::with_capacity(10, 192 + self.key().len() + payload);
-        command.arg("EVALSHA").arg(self.script().digest()).arg(1).arg(self.key());
+        let mut command = Cmd::with_capacity(12, 192 + self.key().len() + payload);
+        command.arg("EVALSHA").arg(self.script().digest()).arg(self.script().keys).arg(self.key());
+        if let Some(Condition { key, value }) = self.condition() {
+            command.arg(key).arg(value);
+        }
         match self {
             Self::Claim(_, ClaimRequest { claim, lease, cold, early, seen }, size) => {
                 command.arg(&claim.to_bytes()).arg(lease.millis());
@@ -139,7 +162,7 @@ impl<'a> EntryScript<'a> {
             Self::Delete(_, publish) => {
                 command.arg(publish);
             }
-            Self::Discard(_, seen, publish) => {
+            Self::Discard(_, seen, publish, _) => {
                 let identity = EntryHeader::identity(seen);
                 command.arg(identity.as_ref().map_or(&[][..], |identity| &identity[..])).arg(publish);
             }
@@ -148,7 +171,7 @@ impl<'a> EntryScript<'a> {
                 command.arg(by);
                 time_or_none(&mut command, expire);
             }
-            Self::Swap(swap, publish) => swap_arguments(&mut command, swap, publish),
+            Self::Swap(swap, publish, _) => swap_arguments(&mut command, swap, publish),
             Self::Add(_, add) => add_arguments(&mut command, add),
             Self::Touch(_, TouchRequest { due, kept, tags }) => {
                 time_or_none(&mut command, *kept);

@@ -20,7 +20,7 @@ pub(super) struct Script {
     source: &'static str,
     digested: LazyLock<redis::Script>,
     /// How many of a lock's keys it takes, in this order: the lock, its fence, its queue, its live clients, the prefix of its
-    /// channels, the fences of its holders. Scripts on an entry or a tag take its only key.
+    /// channels, the fences of its holders. Scripts on an entry or a tag take its key, and that of their condition.
     pub(super) keys: usize,
 }
 
@@ -90,6 +90,8 @@ script!(ENTRY_DISCARD, "entry_discard.lua" after "entry.lua", 1);
 script!(ENTRY_TTL, "entry_ttl.lua" after "entry.lua", 1);
 script!(ENTRY_INCREMENT, "entry_increment.lua", 1);
 script!(ENTRY_SWAP, "entry_swap.lua" after "entry_swap_fast.lua" "clock.lua" "entry.lua", 1);
+script!(ENTRY_SWAP_IF_HELD, "entry_swap.lua" after "if_held.lua" "entry_swap_fast.lua" "clock.lua" "entry.lua", 2);
+script!(ENTRY_DISCARD_IF_INVALIDATED, "entry_discard.lua" after "tag.lua" "if_invalidated.lua" "entry.lua", 2);
 script!(ENTRY_ADD, "entry_add.lua", 1);
 script!(ENTRY_TOUCH, "entry_touch.lua" after "clock.lua" "entry.lua", 1);
 script!(RATE_TAKE, "rate_take.lua", 1);

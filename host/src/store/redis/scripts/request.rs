@@ -216,9 +216,10 @@ impl<'a> Request<'a> {
         matches!(self, Self::Run(.., Argument::Lease(_)) | Self::Entry(EntryScript::Renew(_)))
     }
 
-    /// Whether it has the keys of several callers, which only a server with all keys can serve.
+    /// Whether it has the keys of several slots, which only a server with all keys can serve.
     pub(crate) fn needs_all_keys(&self) -> bool {
         matches!(self, Self::Batch(_) | Self::Entry(EntryScript::FillMany(..)))
+            || matches!(self, Self::Entry(script) if script.condition().is_some())
     }
 
     /// Whether this reply says that a lock or a claim has ended. The script has not written anything then, so a replica gives it too.
