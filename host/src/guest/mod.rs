@@ -43,7 +43,7 @@ mod executor;
 mod grant;
 mod interface;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
-mod keyvalue;
+pub(crate) mod keyvalue;
 mod limits;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod lock;
@@ -62,5 +62,5 @@ pub use grant::{Directory, Grant, Names};
 pub(crate) use interface::Calls;
 pub use limits::CallLimits;
 pub(crate) use rights::PolicySource;
-pub use view::{BellwetherCtx, BellwetherCtxView, BellwetherView, HasBellwether, add_to_linker};
+pub use view::{BellwetherCtx, BellwetherCtxView, BellwetherView, HasBellwether, add_locks_and_caches_to_linker, add_to_linker};
 pub(crate) use view::{PACKAGES, Package};

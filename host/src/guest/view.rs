@@ -69,6 +69,15 @@ const INTERFACES_0_2: &[&str] = &["types", "lock", "read-write-lock", "semaphore
 /// # Errors
 /// If the linker already has one of them.
 pub fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> wasmtime::Result<()> {
+    add_locks_and_caches_to_linker(linker)?;
+    keyvalue::add_to_linker(linker)
+}
+
+/// [`add_to_linker`] without `wasi:keyvalue`, for a host that has its own.
+///
+/// # Errors
+/// If the linker already has one of the interfaces.
+pub fn add_locks_and_caches_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> wasmtime::Result<()> {
     let newest =
         PACKAGES.iter().enumerate().filter(|(at, package)| !PACKAGES.iter().take(*at).any(|newer| newer.serves(package)));
     for (_, Package { name: package, version, interfaces, calls }) in newest {
@@ -83,7 +92,7 @@ pub fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> was
             }
         }
     }
-    keyvalue::add_to_linker(linker)
+    Ok(())
 }
 
 /// Implemented by the data of a wasmtime store whose guest uses locks and caches.

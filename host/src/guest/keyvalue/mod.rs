@@ -3,8 +3,11 @@
 //! Their functions are synchronous: the host suspends the guest until there is an answer. Two drafts are in use, which linkers treat as
 //! different packages. They share everything here but their types.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
-use wasmtime::component::{Linker, Resource};
+use wasmtime::component::types::{ComponentItem, Type};
+use wasmtime::component::{Component, Linker, Resource};
 
 use self::draft2::wasi::keyvalue::atomics::CasError;
 use super::call::{Call, Entry};
@@ -50,6 +53,8 @@ impl Granted for Cas {
 /// The bucket that guests mean by an empty name, as those for `wasmtime` do.
 const DEFAULT: &str = "default";
 
+const BATCH: &str = "wasi:keyvalue/batch@0.2.0-draft2";
+
 /// Adds both drafts to a linker.
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> wasmtime::Result<()> {
     use self::draft::wasi::keyvalue as older;
@@ -61,6 +66,39 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>)
     newer::store::add_to_linker::<T, HasBellwether>(linker, T::bellwether)?;
     newer::atomics::add_to_linker::<T, HasBellwether>(linker, T::bellwether)?;
     newer::batch::add_to_linker::<T, HasBellwether>(linker, T::bellwether)
+}
+
+/// The linker for a component whose `get-many` returns every key, as that of Spin does. The draft has changed this type without a
+/// new version, so one linker cannot have both.
+pub(crate) fn linker_for<'l, T: BellwetherView + 'static>(
+    component: &Component,
+    linker: &'l Linker<T>,
+) -> wasmtime::Result<Cow<'l, Linker<T>>> {
+    use self::draft2::wasi::keyvalue::store::Host as _;
+
+    let mut linker = Cow::Borrowed(linker);
+    if matches!(item_of_get_many(component), Some(Type::Tuple(_))) {
+        let mut batch = linker.to_mut().allow_shadowing(true).instance(BATCH)?;
+        batch.func_wrap_async("get-many", |mut store, (bucket, keys): (Resource<BucketEntry>, Vec<String>)| {
+            Box::new(async move {
+                let mut guest = store.data_mut().bellwether();
+                Ok((match guest.get_values(&bucket, keys).await {
+                    Ok(pairs) => Ok(pairs),
+                    Err(failure) => Err(guest.convert_error(failure)?),
+                },))
+            })
+        })?;
+    }
+    Ok(linker)
+}
+
+/// The type of the items that a component expects from `get-many`.
+fn item_of_get_many(component: &Component) -> Option<Type> {
+    let (engine, ty) = (component.engine(), component.component_type());
+    let ComponentItem::ComponentInstance(batch) = ty.get_import(engine, BATCH)?.ty else { return None };
+    let ComponentItem::ComponentFunc(get_many) = batch.get_export(engine, "get-many")?.ty else { return None };
+    let Type::Result(result) = get_many.results().next()? else { return None };
+    if let Type::List(list) = result.ok()? { Some(list.ty()) } else { None }
 }
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
@@ -134,7 +172,7 @@ impl BellwetherCtxView<'_> {
         &mut self,
         this: &Resource<BucketEntry>,
         keys: Vec<String>,
-    ) -> Result<Vec<Option<(String, Vec<u8>)>>, Failure> {
+    ) -> Result<Vec<(String, Option<Vec<u8>>)>, Failure> {
         let call = Call::begin(&mut self.caller(), this, sizes(keys.iter().map(String::len)))?;
         let read = call.perform(|bucket| async move {
             let values = contract::get(&bucket.0, &keys, GetOptions::default()).await?;
@@ -143,7 +181,7 @@ impl BellwetherCtxView<'_> {
         let (keys, values) = read.await?;
         let pairs = keys.into_iter().zip(values);
         Ok(pairs
-            .map(|(key, value)| Ok(value?.deliver().into_value().as_ref().map(plain).transpose()?.map(|value| (key, value))))
+            .map(|(key, value)| Ok((key, value?.deliver().into_value().as_ref().map(plain).transpose()?)))
             .collect::<Result<_, Error>>()?)
     }
 
@@ -212,7 +250,7 @@ macro_rules! host {
                 bucket: Resource<BucketEntry>,
                 keys: Vec<String>,
             ) -> Result<Vec<Option<(String, Vec<u8>)>>, Failure> {
-                self.get_values(&bucket, keys).await
+                Ok(self.get_values(&bucket, keys).await?.into_iter().map(|(key, value)| Some((key, value?))).collect())
             }
 
             async fn set_many(&mut self, bucket: Resource<BucketEntry>, values: Vec<(String, Vec<u8>)>) -> Result<(), Failure> {

@@ -16,28 +16,31 @@ const RUN: &str = "wasi:cli/run@0.3.0";
 /// The start of the names of bellwether's packages.
 const NAMESPACE: &str = "bellwether:";
 
-/// What programs and HTTP handlers can import besides [`PACKAGES`]: packages and the starts of their versions. The linker in `code.rs` has the
-/// same. Plugins can also import what their platform adds.
-const IMPORTS: &[(&str, &str)] = &[
-    ("wasi:cli", "0.2."),
-    ("wasi:cli", "0.3."),
-    ("wasi:clocks", "0.2."),
-    ("wasi:clocks", "0.3."),
-    ("wasi:filesystem", "0.2."),
-    ("wasi:filesystem", "0.3."),
+/// What programs and HTTP handlers can import besides [`PACKAGES`]: packages, their versions and their interfaces. A version that ends
+/// with a dot stands for all its patches. The linker in `linker.rs` has the same. Plugins can also import what their platform adds.
+const IMPORTS: &[(&str, &str, &str)] = &[
+    ("wasi:cli", "0.2.", CLI),
+    ("wasi:cli", "0.3.", CLI),
+    ("wasi:cli", "0.3.", "types"),
+    ("wasi:clocks", "0.2.", "monotonic-clock wall-clock"),
+    ("wasi:clocks", "0.3.", "monotonic-clock system-clock types"),
+    ("wasi:filesystem", "0.2.", "preopens types"),
+    ("wasi:filesystem", "0.3.", "preopens types"),
     #[cfg(feature = "http")]
-    ("wasi:http", "0.2."),
+    ("wasi:http", "0.2.", "outgoing-handler types"),
     #[cfg(feature = "http")]
-    ("wasi:http", "0.3."),
-    ("wasi:io", "0.2."),
-    ("wasi:random", "0.2."),
-    ("wasi:random", "0.3."),
-    ("wasi:sockets", "0.2."),
-    ("wasi:sockets", "0.3."),
+    ("wasi:http", "0.3.", "client types"),
+    ("wasi:io", "0.2.", "error poll streams"),
+    ("wasi:keyvalue", "0.2.0-draft", "atomics batch store"),
+    ("wasi:keyvalue", "0.2.0-draft2", "atomics batch store"),
+    ("wasi:random", "0.2.", "insecure insecure-seed random"),
+    ("wasi:random", "0.3.", "insecure insecure-seed random"),
+    ("wasi:sockets", "0.2.", "instance-network ip-name-lookup network tcp tcp-create-socket udp udp-create-socket"),
+    ("wasi:sockets", "0.3.", "ip-name-lookup types"),
 ];
 
-/// Drafts, which linkers match only exactly.
-const DRAFTS: [(&str, &str); 2] = [("wasi:keyvalue", "0.2.0-draft"), ("wasi:keyvalue", "0.2.0-draft2")];
+const CLI: &str =
+    "environment exit stderr stdin stdout terminal-input terminal-output terminal-stderr terminal-stdin terminal-stdout";
 
 impl ComponentInfo {
     /// Reads a component file, or bytes. That takes milliseconds, as nothing is compiled.
@@ -103,7 +106,8 @@ pub(crate) fn of_program(info: &ComponentInfo, unknown: UnknownImports) -> Optio
         let function = import.content.as_ref()?.asynchronous.as_deref()?;
         Some(cannot_wait(&import.name, function, &format!("its synchronous `{}`", run?)))
     };
-    unknown_imports(info, unknown).or_else(|| info.all_imports().iter().find_map(waits))
+    unknown_imports(info, unknown)
+        .or_else(|| info.all_imports().iter().filter(|import| !is_of_standard_library(&import.name)).find_map(waits))
 }
 
 /// The text for a component with imports that the linker does not have.
@@ -132,14 +136,28 @@ pub(crate) fn is_accepted(name: &str) -> bool {
     let Some((path, version)) = name.split_once('@') else { return false };
     let Some((package, interface)) = path.split_once('/') else { return false };
     let is_own = |own: &Package| own.name == package && own.version == version && own.interfaces.contains(&interface);
-    let is_of = |(known, start): &(&str, &str)| *known == package && version.starts_with(start) && !version.contains('-');
-    PACKAGES.iter().any(is_own) || IMPORTS.iter().any(is_of) || DRAFTS.contains(&(package, version))
+    let is_version =
+        |known: &str| if known.ends_with('.') { version.starts_with(known) && !version.contains('-') } else { version == known };
+    let is_of = |(name, known, interfaces): &(&str, &str, &str)| {
+        *name == package && is_version(known) && interfaces.split(' ').any(|name| name == interface)
+    };
+    PACKAGES.iter().any(is_own) || IMPORTS.iter().any(is_of)
+}
+
+/// Whether a component can have this import although its author's code never calls it.
+pub(crate) fn is_of_standard_library(import: &str) -> bool {
+    import.starts_with("wasi:") && !import.starts_with("wasi:http/") && is_accepted(import)
 }
 
 /// The text for an interface of bellwether that this version does not have.
 pub(crate) fn other_version(import: &str) -> Option<String> {
-    let text = || format!("imports `{import}`, which this version does not have: build it against {}", interfaces(" or "));
-    (import.starts_with(NAMESPACE) && !is_accepted(import)).then(text)
+    if !import.starts_with(NAMESPACE) || is_accepted(import) {
+        return None;
+    }
+    let versions: Vec<_> =
+        PACKAGES.iter().filter(|package| import.split('/').next() == Some(package.name)).map(interfaces).collect();
+    let remedy = if versions.is_empty() { newest_interfaces(" or ") } else { versions.join(" or ") };
+    Some(format!("imports `{import}`, which this version does not have: build it against {remedy}"))
 }
 
 /// The text for a component without `run`.
@@ -176,16 +194,18 @@ pub(crate) fn cannot_wait(import: &str, function: &str, exports: &str) -> String
 /// What guests can import, as a part of a sentence.
 pub(crate) fn can_import() -> String {
     format!(
-        "{}, `wasi:keyvalue`, `wasi:config`, `wasi:logging`, and WASI 0.2 and 0.3{}",
-        interfaces(" and "),
+        "{} or an earlier version, `wasi:keyvalue`, `wasi:config`, `wasi:logging`, and WASI 0.2 and 0.3{}",
+        newest_interfaces(" and "),
         if cfg!(feature = "http") { "" } else { " without HTTP" }
     )
 }
 
-/// All interfaces of bellwether, in the form `bellwether:core/{lock,cache}@0.1.0`.
-fn interfaces(and: &str) -> String {
-    let packages = PACKAGES
-        .iter()
-        .map(|Package { name, version, interfaces, .. }| format!("`{name}/{{{}}}@{version}`", interfaces.join(",")));
-    packages.collect::<Vec<_>>().join(and)
+fn newest_interfaces(and: &str) -> String {
+    let [newest, ..] = &PACKAGES;
+    PACKAGES.iter().filter(|package| package.version == newest.version).map(interfaces).collect::<Vec<_>>().join(and)
+}
+
+/// In the form `bellwether:core/{lock,cache}@0.1.0`.
+fn interfaces(Package { name, version, interfaces, .. }: &Package) -> String {
+    format!("`{name}/{{{}}}@{version}`", interfaces.join(","))
 }

@@ -7,6 +7,7 @@ use wasmtime_wasi::{p2, p3};
 
 use super::accepted;
 use crate::engine::CompiledComponent;
+use crate::guest::keyvalue;
 use crate::runtime::instance::state::Host;
 
 /// A component that can be run, by its entry point.
@@ -31,8 +32,8 @@ pub(crate) fn command(
 }
 
 /// Links a component. An error says which import is missing, and what to do.
-pub(crate) fn linked<T: 'static>(component: &CompiledComponent, linker: &Linker<T>) -> Result<InstancePre<T>, String> {
-    component.link(linker).map_err(|why| {
+pub(crate) fn linked(component: &CompiledComponent, linker: &Linker<Host>) -> Result<InstancePre<Host>, String> {
+    keyvalue::linker_for(component, linker).and_then(|linker| component.link(&linker)).map_err(|why| {
         let ty = component.component_type();
         let other_version = ty.imports(component.engine()).find_map(|(name, _)| accepted::other_version(name));
         let text = || format!("imports what guests cannot import: {why:#}. They can import {}", accepted::can_import());
@@ -83,7 +84,7 @@ impl Run {
 /// Refuses a component with synchronous exports that imports asynchronous functions. It would trap when it waits for one.
 fn refuse_async_imports(component: &Component, engine: &Engine, exports: &str) -> Result<(), String> {
     let ty = component.component_type();
-    for (import, item) in ty.imports(engine) {
+    for (import, item) in ty.imports(engine).filter(|(import, _)| !accepted::is_of_standard_library(import)) {
         let ComponentItem::ComponentInstance(instance) = item.ty else { continue };
         for (function, item) in instance.exports(engine) {
             if matches!(item.ty, ComponentItem::ComponentFunc(func) if func.async_()) {

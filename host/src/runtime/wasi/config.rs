@@ -8,8 +8,12 @@ use wasmtime::component::{ComponentType, Linker, Lower};
 use crate::runtime::instance::state::{GuestState, Host};
 
 /// The names of the interface. All have the same functions.
-pub(crate) const INTERFACES: [&str; 3] =
-    ["wasi:config/store@0.2.0-rc.1", "wasi:config/store@0.2.0-draft", "wasi:config/runtime@0.2.0-draft"];
+pub(crate) const INTERFACES: [&str; 4] = [
+    "wasi:config/store@0.2.0-rc.1",
+    "wasi:config/store@0.2.0-draft",
+    "wasi:config/store@0.2.0-draft-2024-09-27",
+    "wasi:config/runtime@0.2.0-draft",
+];
 
 #[derive(ComponentType, Lower)]
 #[component(variant)]

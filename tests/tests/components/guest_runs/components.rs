@@ -74,6 +74,7 @@ async fn error_for_an_unknown_import_names_it() {
             &text,
             &[&unknown, "this version does not have", ",cache}@0.2.0`", "`bellwether:core/{types,lock,cache}@0.1.0`"],
         );
+        assert!(!text.contains("bellwether:sync"), "{text}");
     }
     for version in ["0.1.0", "0.2.0", "0.2.1"] {
         let lock = format!("bellwether:core/lock@{version}");
@@ -98,6 +99,25 @@ async fn synchronous_command_runs_unless_it_has_to_wait() {
         &text,
         &["bellwether:core/cache@0.1.0", "[method]cache.delete-pattern", "wasi:cli/run@0.2.6", "bellwether:sync@0.2.1"],
     );
+}
+
+#[tokio::test]
+async fn synchronous_command_can_import_what_a_standard_library_waits_with() {
+    let sleeps =
+        r#"(import "wasi:clocks/monotonic-clock@0.3.0" (instance (export "wait-for" (func async (param "how-long" u64)))))"#;
+    let guest = tenant().await.load(wat::parse_str(command(sleeps)).unwrap()).await.unwrap();
+    assert!(guest.run(GuestRun::default()).await.unwrap().success());
+}
+
+#[tokio::test]
+async fn unknown_interface_of_a_known_package_is_judged_like_any_other() {
+    let trapping = unlisted(&builder().trap_unknown_imports(true).build().await.unwrap(), granted());
+    for name in ["my:clocks/timezone@0.3.0", "wasi:clocks/timezone@0.3.0", "wasi:keyvalue/watcher@0.2.0-draft2"] {
+        let bytes = wat::parse_str(command(&format!(r#"(import "{name}" (instance (export "f" (func))))"#))).unwrap();
+        let foreseen = bellwether::runtime::ComponentInfo::read(bytes.clone()).unwrap().refusal().unwrap();
+        assert_says(&refusal(&bytes).await, &[name, &foreseen]);
+        assert!(trapping.load(bytes).await.unwrap().run(GuestRun::default()).await.unwrap().success());
+    }
 }
 
 #[tokio::test]

@@ -52,6 +52,17 @@ pub(crate) async fn run_embedded(bellwether: BellwetherCtx, args: &str) -> Strin
     String::from_utf8(stdout.contents().into()).unwrap()
 }
 
+#[test]
+fn locks_and_caches_can_be_added_beside_another_keyvalue() {
+    let mut linker = Linker::<State>::new(&Engine::new(Config::new().wasm_component_model_async(true)).unwrap());
+    let mut own = linker.instance("wasi:keyvalue/store@0.2.0-draft").unwrap();
+    own.resource("bucket", wasmtime::component::ResourceType::host::<()>(), |_, _| Ok(())).unwrap();
+    assert!(add_to_linker(&mut linker.clone()).is_err());
+    bellwether::guest::add_locks_and_caches_to_linker(&mut linker).unwrap();
+    let guest = r#"(component (import "bellwether:sync/lock@1.0.0" (instance (export "lock" (type (sub resource))))))"#;
+    assert!(linker.instantiate_pre(&Component::new(linker.engine(), wat::parse_str(guest).unwrap()).unwrap()).is_ok());
+}
+
 #[tokio::test]
 async fn bellwether_interfaces_can_be_added_to_any_linker() {
     let memory = Arc::new(MemoryStore::new());

@@ -49,6 +49,16 @@ async fn keyvalue_links_both_drafts() {
 }
 
 #[tokio::test]
+async fn keyvalue_links_the_batch_of_spin_beside_the_other() {
+    on_each_store(async |runtime, other| {
+        let guest = unlisted(runtime, granted()).load(compiled("test-keyvalue-spin")).await.unwrap();
+        assert_eq!(run(&guest, "").await.lines(), [r#"[("b", None), ("a", Some([1]))]"#]);
+        assert!(run(other, "many b").await.lines()[0].starts_with("[Some("));
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn keyvalue_batch_answers_in_order() {
     on_each_store(async |_, guest| {
         let ran = run(guest, "many b").await;
