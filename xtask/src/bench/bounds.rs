@@ -10,11 +10,11 @@ const EVERYDAY: [Call; 5] = [
     ("cache-compute-miss-first", [3, 53, 414]),
     ("cache-update", [2, 28, 54]),
     ("lock-acquire-release", [2, 19, 58]),
-    ("plugin-readme-whole", [5, 259, 295]),
+    ("plugin-readme-whole", [5, 252, 295]),
 ];
 
 const FURTHER: [Call; 3] =
-    [("cache-compute-miss", [2, 47, 414]), ("plugin-readme", [5, 251, 229]), ("plugin-readme-reuse", [5, 153, 229])];
+    [("cache-compute-miss", [2, 47, 414]), ("plugin-readme", [5, 244, 229]), ("plugin-readme-reuse", [5, 146, 229])];
 
 /// Cases that are a count themselves.
 const SINGLE: [(&str, u32); 1] = [("cache-encrypted-size", 408)];
