@@ -1,12 +1,15 @@
 //! More calls than a tenant's cores can serve. The scheduler's simulation has the loads, and the bench has the rates.
 
-use std::time::Duration;
+use std::cell::Cell;
+use std::future::ready;
+use std::time::{Duration, Instant};
 
 use bellwether::runtime::CallMeter;
 use bellwether::{CallLimits, GuestError};
 use futures_util::future::join_all;
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use metrics_exporter_prometheus::PrometheusBuilder;
+use tokio::time::sleep;
 
 use super::harness::{AnyGuest, KINDS, Kind, call_instance, request, runtime, until, until_held, wasm, with_quotas};
 use crate::fixtures::granted;
@@ -37,12 +40,21 @@ async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
             assert_eq!(invites_retry, matches!(why, Some(GuestError::Overloaded { .. })), "{response:?}");
             why
         };
-        // Further calls find a queue that has stood for a while.
-        let arrivals = [0; 100].into_iter().chain(8..16).map(async |second| {
-            tokio::time::sleep(Duration::from_secs(second)).await;
-            call().await
-        });
-        let errors = join_all(arrivals).await;
+        // Further calls find a queue that has stood for a while. The host refuses none before it has seen a call end, which takes long
+        // on a busy machine. So the load goes on until a refusal comes long before its deadline.
+        let was_refused_early = Cell::new(false);
+        let latecomers = stream::iter(0..400)
+            .then(|number| sleep(Duration::from_millis(if number == 0 { 8_000 } else { 250 })))
+            .take_while(|()| ready(!was_refused_early.get()))
+            .map(async |()| {
+                let (began, why) = (Instant::now(), call().await);
+                if matches!(why, Some(GuestError::Overloaded { .. })) && began.elapsed() < Duration::from_secs(10) {
+                    was_refused_early.set(true);
+                }
+                why
+            });
+        let (burst, later) = tokio::join!(join_all((0..100).map(|_| call())), latecomers.buffer_unordered(400).collect());
+        let errors = [burst, later].concat();
         let has_refused_arrivals = tenant.usage().calls < errors.len() as u64;
         let served = errors.iter().filter(|why| why.is_none()).count();
         let refused = errors.iter().filter(|why| matches!(why, Some(GuestError::Overloaded { .. }))).count();

@@ -42,6 +42,8 @@ pub(super) struct Queue {
     used_in_line: Duration,
     /// The same for calls without a deadline. They can wait, so they cause no refusal.
     batch: BTreeSet<u64>,
+    /// Calls that left the line while no costs were known. They return with the first costs, or their work would count for nothing.
+    guessed_late: BTreeSet<u64>,
     /// The numbers are inverted, so that the newest of equal calls is first.
     by_use: BTreeSet<(Duration, u64)>,
     rotation: BTreeSet<(Time, u64)>,
@@ -110,6 +112,7 @@ impl Queue {
         self.leave_line(number);
         let mut call = self.calls.remove(&number)?;
         self.batch.remove(&number);
+        self.guessed_late.remove(&number);
         self.begun.remove(&number);
         self.by_use.remove(&(call.used, !number));
         self.rotation.remove(&(call.since, number));
@@ -156,6 +159,10 @@ impl Queue {
     /// A call has ended by itself.
     pub(super) fn finished(&mut self, call: &Call) {
         self.costs = Some(self.history.add(call.used, call.idle));
+        for number in std::mem::take(&mut self.guessed_late) {
+            self.line.insert(number);
+            self.used_in_line += self.calls.get(&number).map_or(Duration::ZERO, |call| call.used);
+        }
         self.costs_until = self.now + MEMORY.max(self.now.saturating_sub(call.arrived) * 2);
         self.suspects_loops = false;
     }
@@ -213,7 +220,11 @@ impl Queue {
         while let Some(call) = self.oldest()
             && self.is_late(call, share)
         {
-            self.leave_line(*self.line.first()?);
+            let number = *self.line.first()?;
+            self.leave_line(number);
+            if self.costs.is_none() {
+                self.guessed_late.insert(number);
+            }
         }
         let can_wait = self.oldest().is_none_or(|call| call.queued + self.now.saturating_sub(call.since) < MOMENT);
         let is_older = self.batch.first().is_some_and(|batch| self.line.first().is_none_or(|first| batch < first));

@@ -231,3 +231,15 @@ fn tenant_that_blocks_gets_more_threads_until_it_pauses() {
     rules.pause(next[0]);
     assert_eq!((first.len(), next.len(), rules.grant(ms(12))), (1, 2, None));
 }
+
+#[test]
+fn overload_refuses_arrivals_although_its_first_call_ends_late() {
+    // Costlier calls of the burst are all too late by then, and hold up no arrival.
+    for cost in (20..=100).step_by(10) {
+        let job = Job { cost, deadline: Some(LONG), ..usual() };
+        let outcomes = simulate(Some(2), job.times(100).chain((8..16).map(|second| Job { at: second * 1_000, ..job })));
+        let first_end = outcomes[0].at;
+        let next = outcomes.iter().filter(|it| it.job.at > first_end).min_by_key(|it| it.job.at);
+        assert!(next.is_some_and(|it| it.end == End::RefusedAtOnce), "{first_end}: {next:?}");
+    }
+}
