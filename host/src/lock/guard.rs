@@ -210,8 +210,12 @@ impl Guard {
         let held = &self.held;
         let has_gap = held.has_gap(held.shared.queues.store()).await?;
         match release_and_hand_off(&held.shared.queues, &held.lock, &held.token, None).await? {
-            ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before if !has_gap => {
+            outcome @ (ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before) if !has_gap => {
                 held.mark_released();
+                if matches!(outcome, ReleaseOutcome::Passed { .. }) {
+                    // tokio runs the next holder on this thread, after this task. All waiters would wait for the caller's further work.
+                    tokio::task::yield_now().await;
+                }
                 Ok(())
             }
             _ => Err(held.mark_gone()),

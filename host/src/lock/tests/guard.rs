@@ -217,3 +217,13 @@ async fn while_held_reports_a_loss_during_the_last_step() {
     let both = locks.multi_lock(["a", "b"]).lease(lease).renew(false).acquire().await.unwrap();
     assert!(matches!(both.while_held(last_step()).await, Err(Error::NotHeld(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn release_lets_the_next_holder_run_before_its_caller_goes_on() {
+    let (_store, locks) = setup();
+    let guard = lock(&locks).acquire().await.unwrap();
+    let next = tokio::spawn(async move { lock(&locks).acquire().await });
+    tokio::time::sleep(SECOND).await;
+    let releaser = tokio::spawn(async move { guard.release().await.map(|()| next.is_finished()) });
+    assert!(releaser.await.unwrap().unwrap());
+}
