@@ -3,6 +3,7 @@
 mod against;
 mod bounds;
 mod build;
+mod chart;
 mod commit;
 mod comparison;
 mod figure;
@@ -10,6 +11,8 @@ mod guests;
 mod readme;
 mod selection;
 mod verdict;
+
+use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
@@ -51,6 +54,9 @@ pub(crate) struct Options {
     /// How often each side of --against runs.
     #[arg(long, requires = "against", default_value_t = 5, value_parser = clap::value_parser!(u16).range(3..))]
     turns: u16,
+    /// Measures nothing, and draws the manual's chart from a file with the output of --json.
+    #[arg(long, value_name = "FILE", exclusive = true)]
+    chart: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -82,6 +88,10 @@ enum What {
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
+    if let Some(record) = &options.chart {
+        let figures = figure::parse(&steps.shell().read_file(std::path::absolute(record)?)?)?;
+        return Ok(steps.shell().write_file(chart::FILE, chart::draw(&figures)?)?);
+    }
     let result = match &options.against {
         Some(commit) => against::run(steps, options, commit),
         None => measure_and_judge(steps, options),
