@@ -376,6 +376,12 @@ impl Settings {
         stages.choose(self.with_options(builder).proxies_from_env(true).trace_headers(traces::add_headers))
     }
 
+    /// The default limits with the configuration's proposals, for commands that try a component apart from the other settings.
+    pub(crate) fn limits_for_trials(&self) -> CompileLimits {
+        let configured = self.components().map(|(builder, _)| builder.get_compile_limits().clone()).unwrap_or_default();
+        CompileLimits::default().maps(configured.maps).wide_arithmetic(configured.wide_arithmetic)
+    }
+
     /// Why a component cannot be used; `None` if it can.
     pub(crate) fn refusal(&self, info: &ComponentInfo) -> Option<String> {
         if self.trap_unknown_imports { info.refusal_with_traps() } else { info.refusal() }

@@ -106,6 +106,7 @@ async fn check(
 ) -> Result<(), Failure> {
     // A start that fails belongs in the report.
     let wasm = ComponentSource::from(fetched.clone()).without_trial_start();
+    let compile_limits = settings.limits_for_trials();
     let run = async |fate: Box<dyn Fn(u64, Request) -> Fate + Send + Sync>| {
         let seen: Arc<Mutex<Vec<Request>>> = Arc::default();
         let store = UnreliableStore::new({
@@ -117,7 +118,8 @@ async fn check(
         });
         let limits = CallLimits::default().deadline(options.deadline.unwrap_or(DEADLINE));
         let policy = options.rights.extend(GuestPolicy::default().grant(Grant::all()).call_limits(limits));
-        let runtime = settings.with_options(Runtime::builder()).store(StoreChoice::Opened(Arc::new(store))).build().await?;
+        let builder = settings.with_options(Runtime::builder()).compile_limits(compile_limits.clone());
+        let runtime = builder.store(StoreChoice::Opened(Arc::new(store))).build().await?;
         let tenant = runtime.unlisted_tenant(&options.file.display().to_string(), policy)?;
         let (stdout, stderr) = (Capture::default(), Capture::default());
         let end = run(&tenant, wasm.clone(), Output::Capture(stdout.clone()), Output::Capture(stderr.clone())).await?;

@@ -115,7 +115,7 @@ async fn check_kind(
     report: &mut Report,
 ) -> Result<(), Failure> {
     match kind {
-        ComponentKind::Stage => stage::check(options, fetched, report).await?,
+        ComponentKind::Stage => stage::check(settings, options, fetched, report).await?,
         ComponentKind::Guest { .. } => guest::check_program(settings, options, fetched, report).await?,
         ComponentKind::HttpHandler { .. } => guest::check_handler(settings, options, fetched, report).await?,
         ComponentKind::Plugin => output::note(

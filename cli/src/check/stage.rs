@@ -11,6 +11,7 @@ use clap::Args;
 use super::report::Report;
 use super::{Options, compressor, identity, serializer};
 use crate::failure::Failure;
+use crate::settings::Settings;
 use crate::stage_settings::SettingOptions;
 use crate::{stage_times, stages, value};
 
@@ -29,10 +30,15 @@ fn json(text: &str) -> Result<Value, String> {
     value::from_json(text.into())
 }
 
-pub(super) async fn check(options: &Options, fetched: &FetchedComponent, report: &mut Report) -> Result<(), Failure> {
+pub(super) async fn check(
+    settings: &Settings,
+    options: &Options,
+    fetched: &FetchedComponent,
+    report: &mut Report,
+) -> Result<(), Failure> {
     let mut limits = StageLimits::default();
     limits.deadline = options.deadline.unwrap_or(limits.deadline);
-    let (component, fresh, load) = load(&options.file, fetched, &options.input, limits).await?;
+    let (component, fresh, load) = load(settings, &options.file, fetched, &options.input, limits).await?;
     report.load = Some(load);
     if let Some(stage) = component.serializer() {
         serializer::check(stage.as_ref(), &options.input.values, options.may_refuse, report).await;
@@ -56,15 +62,16 @@ pub(super) async fn check(options: &Options, fetched: &FetchedComponent, report:
 
 /// Loads the stage twice, so that the second one has seen none of the calls of the first. The time is that with the code in the cache.
 pub(crate) async fn load(
+    settings: &Settings,
     file: &Path,
     fetched: &FetchedComponent,
     input: &StageInput,
     limits: StageLimits,
 ) -> Result<(StageComponent, StageComponent, Duration), Failure> {
-    let wasm = fetched.bytes().clone();
+    let (wasm, compile_limits) = (fetched.bytes().clone(), settings.limits_for_trials());
     let (name, settings) = (file.display().to_string(), input.settings.of_only(&stages::name_of(file))?);
     let loading = tokio::task::spawn_blocking(move || {
-        let engine = StageEngine::new(&StageEngineOptions::default())?;
+        let engine = StageEngine::new(&StageEngineOptions::default())?.with_compile_limits(compile_limits);
         let component = engine.load_with_settings(&name, &wasm, limits.clone(), &settings)?;
         let began = Instant::now();
         let fresh = engine.load_with_settings(&name, &wasm, limits, &settings)?;

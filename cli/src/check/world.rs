@@ -25,7 +25,7 @@ pub(super) async fn check(
         report.difference(what, in_world, in_plugin);
     }
     if report.is_good() {
-        let runtime = settings.with_options(Runtime::builder()).build().await?;
+        let runtime = settings.with_options(Runtime::builder()).compile_limits(settings.limits_for_trials()).build().await?;
         let tenant = runtime.unlisted_tenant("check", GuestPolicy::default())?;
         call::load(&runtime, &tenant, component.clone(), &plugin, &[]).await?;
     }

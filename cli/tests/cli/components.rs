@@ -129,3 +129,37 @@ fn compile_keeps_the_code_cache_within_its_size() {
     compile("20KiB", guest("i32.const 0").path()).ok();
     assert!(compile("10MiB", &stage).ok().contains("compiled in"));
 }
+
+#[test]
+fn proposal_loads_only_with_the_setting_that_its_error_names() {
+    let wide = "(core module (func (result i64 i64) (i64.mul_wide_u (i64.const 2) (i64.const 3))))";
+    let (directory, stage) = (tempfile::tempdir().unwrap(), "bellwether:core/serializer@1.2.0");
+    let config = directory.path().join("bellwether.toml");
+    for (setting, other, part) in [("maps", "wide_arithmetic", "(type (map string u8))"), ("wide_arithmetic", "maps", wide)] {
+        for export in ["my:shop/plugin", stage] {
+            let file = compiled(&format!(
+                r#"(component {part}
+                    (core module $m (memory (export "memory") 1)
+                        (func (export "realloc") (param i32 i32 i32 i32) (result i32) unreachable)
+                        (func (export "f") (param i32 i32) (result i32) unreachable))
+                    (core instance $i (instantiate $m))
+                    (alias core export $i "memory" (core memory $memory))
+                    (alias core export $i "realloc" (core func $realloc))
+                    (func $f (param "bytes" (list u8)) (result (result (list u8) (error string)))
+                        (canon lift (core func $i "f") (memory $memory) (realloc $realloc)))
+                    (instance $both (export "serialize" (func $f)) (export "deserialize" (func $f)))
+                    (export "{export}" (instance $both)))"#
+            ));
+            let compile = |line: &str| {
+                std::fs::write(&config, format!("version = 1\n[code]\ndirectory = 'code'\n{line}")).unwrap();
+                run(&["compile", "--config", config.to_str().unwrap(), file.path().to_str().unwrap()])
+            };
+            let remedy = format!("set `{setting} = true` under [code]");
+            assert!(compile(&format!("{other} = true")).failed(126).contains(&remedy));
+            assert_eq!(compile(&format!("{setting} = true")).status, 0);
+            let checked = run(&["check", "--config", config.to_str().unwrap(), file.path().to_str().unwrap()]);
+            assert_eq!(checked.status, i32::from(export == stage), "the stage loads, and its calls trap: {checked:?}");
+            assert!(compile("").failed(126).contains(&remedy), "the code cache gives no right");
+        }
+    }
+}

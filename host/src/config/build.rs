@@ -314,7 +314,7 @@ fn call_limits(guest: &file::Guest) -> CallLimits {
 }
 
 fn compile_limits(code: &file::Code) -> Result<CompileLimits, Refused> {
-    let mut limits = CompileLimits::default();
+    let mut limits = CompileLimits::default().maps(code.maps).wide_arithmetic(code.wide_arithmetic);
     set_size(&mut limits.size, code.max_size);
     set_time(&mut limits.time, code.compile_time);
     set_size(&mut limits.memory, code.compile_memory);

@@ -548,6 +548,12 @@ pub(super) struct Code {
     /// Whether guests are loaded even if they import what this host does not have. They trap if they call it.
     #[serde(default)]
     pub(super) trap_unknown_imports: bool,
+    /// Whether components can have the type `map<K, V>`. Wasmtime does not yet call it fit for untrusted code.
+    #[serde(default)]
+    pub(super) maps: bool,
+    /// Whether components can use the instructions for 128-bit integers. Wasmtime does not yet call them fit for untrusted code.
+    #[serde(default)]
+    pub(super) wide_arithmetic: bool,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

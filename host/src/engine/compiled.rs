@@ -77,7 +77,7 @@ impl CompiledComponent {
         for Move { before, .. } in &mut self.moves {
             *before = earlier.iter().find_map(|code| code.offset_before(None, *before)).unwrap_or(*before);
         }
-        if self.is_split() { self } else { Self { moves: earlier, ..self } }
+        if self.moves.is_empty() { Self { moves: earlier, ..self } } else { self }
     }
 
     /// If it is, all modules that it imports are its own.

@@ -11,7 +11,7 @@ use wasmparser::{DataKind, DataSectionReader, Operator, Parser, Payload};
 use super::split::{Move, parser};
 
 /// The deepest nesting that is rewritten. Each level copies all that is within it.
-const MAX_DEPTH: usize = 32;
+pub(super) const MAX_DEPTH: usize = 32;
 
 /// The most images of a module or a component.
 pub(super) fn count(wasm: &[u8]) -> u64 {
@@ -70,7 +70,7 @@ pub(super) fn moves(original: &[u8], changed: &[u8]) -> Vec<Move> {
         .collect()
 }
 
-fn code_sections(wasm: &[u8]) -> impl Iterator<Item = Range<usize>> {
+pub(super) fn code_sections(wasm: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let payloads = parser(0).parse_all(wasm).map_while(Result::ok);
     payloads.filter_map(|payload| if let Payload::CodeSectionStart { range, .. } = payload { Some(range) } else { None })
 }

@@ -18,6 +18,7 @@ mod shared_code;
 mod split;
 mod threads;
 mod trial;
+mod without_async;
 
 pub use code_cache::CodeCache;
 pub(crate) use code_cache::OpenCodeCache;

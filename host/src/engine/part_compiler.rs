@@ -8,15 +8,15 @@ use wasmtime::{Engine, Module};
 use super::compiled::CompiledComponent;
 use super::part::{MachineCode, Part};
 use super::shared_code::{CodeDigest, SharedCode};
-use super::split::{ImportedModule, Needs, Split, Splitting, split};
-use super::{Footprint, OpenCodeCache, Target};
+use super::split::{ImportedModule, Move, Needs, Split, Splitting, split};
+use super::{Footprint, OpenCodeCache, Target, without_async};
 use crate::component_info::ComponentDigest;
 use crate::error::Error;
 
 /// Clones share the parts. It has no limits: see [`super::compile_within`].
 #[derive(Clone)]
 pub(crate) struct PartCompiler {
-    pub(super) target: Target,
+    pub(crate) target: Target,
     engine: Engine,
     cache: Option<OpenCodeCache>,
     modules: Arc<SharedCode<Part<Module>>>,
@@ -47,6 +47,21 @@ impl PartCompiler {
     }
 
     pub(super) fn compile(
+        &self,
+        wasm: &[u8],
+        digest: ComponentDigest,
+        splitting: Splitting,
+    ) -> wasmtime::Result<CompiledComponent> {
+        let Some((changed, moves)) = self.rewrite(wasm) else { return self.compile_unchanged(wasm, digest, splitting) };
+        Ok(self.compile_unchanged(&changed, ComponentDigest::of(&changed), splitting)?.after_moves(moves))
+    }
+
+    /// `None` if its engine takes the component as it is.
+    fn rewrite(&self, wasm: &[u8]) -> Option<(Vec<u8>, Vec<Move>)> {
+        matches!(self.target, Target::Stage { .. }).then(|| without_async::rewrite(wasm))?
+    }
+
+    fn compile_unchanged(
         &self,
         wasm: &[u8],
         digest: ComponentDigest,
@@ -105,6 +120,8 @@ pub(super) fn try_out<T>(
     in_use: &[CodeDigest],
     turn: impl Fn(&CodeDigest) -> T,
 ) -> wasmtime::Result<()> {
+    let changed = compiler.rewrite(wasm);
+    let wasm = changed.as_ref().map_or(wasm, |(changed, _)| changed);
     let turn_if_new = |part: &[u8]| {
         let digest = ComponentDigest::of(part);
         (!in_use.contains(digest.as_bytes())).then(|| (digest, turn(digest.as_bytes())))

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use super::budget::{Amount, BUDGET, Purpose};
 use super::code_cache::{CodeCache, OpenCodeCache};
 use super::compiled::CompiledComponent;
+use super::config::{ExtraProposals, GUEST_STACK};
 use super::part_compiler::{PartCompiler, try_out};
 use super::shared_code::{CodeDigest, digest};
 use super::split::Splitting;
@@ -58,11 +59,23 @@ pub struct CompileLimits {
     /// Whether components with an equal interpreter, such as that of Python, share its code. True by default. The
     /// [`Component`](wasmtime::component::Component) then imports some of its own modules.
     pub share_interpreters: bool,
+    /// Whether components can have the type `map<K, V>`. False by default, because wasmtime does not yet call it fit for untrusted code.
+    pub maps: bool,
+    /// Whether components can use the instructions for 128-bit integers. False by default, for the same reason.
+    pub wide_arithmetic: bool,
 }
 
 impl Default for CompileLimits {
     fn default() -> Self {
-        Self { size: 64 << 20, time: Duration::from_mins(2), memory: 4 << 30, cache_size: 512 << 20, share_interpreters: true }
+        Self {
+            size: 64 << 20,
+            time: Duration::from_mins(2),
+            memory: 4 << 30,
+            cache_size: 512 << 20,
+            share_interpreters: true,
+            maps: false,
+            wide_arithmetic: false,
+        }
     }
 }
 
@@ -100,6 +113,24 @@ impl CompileLimits {
     pub fn share_interpreters(mut self, share: bool) -> Self {
         self.share_interpreters = share;
         self
+    }
+
+    /// Sets whether components can have the type `map<K, V>`.
+    #[must_use]
+    pub fn maps(mut self, accept: bool) -> Self {
+        self.maps = accept;
+        self
+    }
+
+    /// Sets whether components can use the instructions for 128-bit integers.
+    #[must_use]
+    pub fn wide_arithmetic(mut self, accept: bool) -> Self {
+        self.wide_arithmetic = accept;
+        self
+    }
+
+    pub(crate) fn proposals(&self) -> ExtraProposals {
+        ExtraProposals { maps: self.maps, wide_arithmetic: self.wide_arithmetic }
     }
 }
 
@@ -407,9 +438,15 @@ fn watch_limits(time: Duration, memory: u64) -> std::io::Result<()> {
 impl Target {
     /// Continues a sentence about a component that wasmtime has refused.
     fn refusal(self, why: &wasmtime::Error) -> String {
-        match self {
-            Self::Guest { .. } => format!("cannot be compiled: {why:#}"),
-            Self::Stage { .. } => format!("is not a component that this version can run: {why:#}"),
+        let why = format!("{why:#}");
+        match (ExtraProposals::missing_setting(&why), self) {
+            (Some(setting), _) => format!(
+                "uses {}, which wasmtime does not yet call fit for untrusted code: if you trust all your components, set \
+                 `{setting} = true` under [code] or `CompileLimits::{setting}`",
+                setting.replace('_', " ")
+            ),
+            (None, Self::Guest { .. }) => format!("cannot be compiled: {why}"),
+            (None, Self::Stage { .. }) => format!("is not a component that this version can run: {why}"),
         }
     }
 
@@ -417,27 +454,33 @@ impl Target {
     fn mark(self, digest: &CodeDigest) -> String {
         let kind = match self {
             Self::Guest { .. } => "guest-",
-            Self::Stage { has_images: false } => "copying-stage-",
-            Self::Stage { has_images: true } => "stage-",
+            Self::Stage { has_images: false, .. } => "copying-stage-",
+            Self::Stage { has_images: true, .. } => "stage-",
         };
-        digest.iter().fold(kind.to_owned(), |mut name, byte| {
-            // Writing to a text cannot fail.
-            let _ = write!(name, "{byte:02x}");
-            name
-        })
+        digest.iter().fold(
+            self.proposals().settings().flat_map(|setting| [setting, "-"]).chain([kind]).collect(),
+            |mut name: String, byte| {
+                // Writing to a text cannot fail.
+                let _ = write!(name, "{byte:02x}");
+                name
+            },
+        )
     }
 
     fn to_text(self) -> String {
-        match self {
+        let kind = match self {
             Self::Guest { .. } => "guest".to_owned(),
-            Self::Stage { has_images } => format!("stage {has_images}"),
-        }
+            Self::Stage { has_images, .. } => format!("stage {has_images}"),
+        };
+        self.proposals().settings().fold(kind, |text, setting| text + " " + setting)
     }
 
     fn of_text(text: &str) -> Option<Self> {
-        match text.split_once(' ') {
-            None if text == "guest" => Some(Self::GUEST),
-            Some(("stage", images)) => images.parse().ok().map(|has_images| Self::Stage { has_images }),
+        let words: Vec<_> = text.split(' ').collect();
+        let proposals = ExtraProposals::of_settings(&words);
+        match words[..] {
+            ["guest", ..] => Some(Self::Guest { stack: GUEST_STACK, proposals }),
+            ["stage", images, ..] => images.parse().ok().map(|has_images| Self::Stage { has_images, proposals }),
             _ => None,
         }
     }

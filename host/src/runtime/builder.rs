@@ -354,6 +354,11 @@ impl RuntimeBuilder {
         Self { registries, ..self }
     }
 
+    /// The limits of the compiler so far, such as those of a configuration.
+    pub fn get_compile_limits(&self) -> &CompileLimits {
+        &self.compile_limits
+    }
+
     /// The registries so far, such as those of a configuration.
     pub fn get_registries(&self) -> &Registries {
         &self.registries
@@ -420,8 +425,13 @@ impl RuntimeBuilder {
         let places =
             self.pooled_instances.unwrap_or(if self.reserved_instances > 0 { self.reserved_instances } else { POOLED_INSTANCES });
         let pools = PoolSizes { places, interpreter_bytes: self.interpreter_pool };
-        let code =
-            Code::new(Target::guest(self.guest_stack)?, &self.code_cache, self.compile_limits, pools, self.unknown_imports)?;
+        let code = Code::new(
+            Target::guest(self.guest_stack, self.compile_limits.proposals())?,
+            &self.code_cache,
+            self.compile_limits,
+            pools,
+            self.unknown_imports,
+        )?;
         let store = match self.opened_store {
             None => self.store.open().await?,
             Some(store) => store,

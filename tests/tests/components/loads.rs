@@ -132,3 +132,22 @@ fn proposals_are_accepted_and_refused_as_the_manual_says() {
         assert_eq!(end.is_ok(), is_accepted, "{part}: {end:?}");
     }
 }
+
+#[test]
+fn plugin_is_refused_unloaded_only_for_an_import_that_cannot_link() {
+    for (import, is_refused) in [
+        ("bellwether:sync/lock@2.0.0", true),
+        ("bellwether:core/lock@0.3.0", true),
+        ("bellwether:core/queue@1.0.0", true),
+        ("bellwether:core/lock", true),
+        ("bellwether:sync/lock@1.99.0", false),
+        ("bellwether:core/lock@0.2.9", false),
+        ("my:shop/prices@2.0.0", false),
+    ] {
+        let text = format!(
+            r#"(component (import "{import}" (instance (export "f" (func)))) (instance $i) (export "a:b/c" (instance $i)))"#
+        );
+        let refusal = bellwether::runtime::ComponentInfo::read(wat::parse_str(text).unwrap()).unwrap().refusal();
+        assert_eq!(refusal.is_some_and(|why| why.contains("build it against")), is_refused, "{import}");
+    }
+}

@@ -20,4 +20,5 @@ mod stage_component;
 mod stage_entries;
 mod stage_replacement;
 mod stage_settings;
+mod stage_wasi_0_3;
 mod tenants;

@@ -1,9 +1,9 @@
-//! Guests with exceptions, with garbage collection, and with a deep recursion.
+//! Guests with exceptions, with garbage collection, with proposals that need a setting, and with a deep recursion.
 
 use std::future::poll_fn;
 use std::time::{Duration, Instant};
 
-use bellwether::runtime::{CallLimits, CallMeter, Plugin};
+use bellwether::runtime::{CallLimits, CallMeter, CompileLimits, Plugin};
 use bellwether::{GuestError, Runtime, Tenant, call};
 
 use crate::fixtures::{CLUSTER, granted, unlisted, within};
@@ -147,4 +147,42 @@ async fn stack_has_the_size_that_the_platform_sets() {
         let why = Runtime::builder().guest_stack(bytes).build().await.unwrap_err();
         assert!(why.to_string().contains("from 64 KiB to 256 MiB"), "{why}");
     }
+}
+
+#[tokio::test]
+async fn wide_arithmetic_runs_with_its_setting() {
+    let runtime = build(Runtime::builder().compile_limits(CompileLimits::default().wide_arithmetic(true))).await;
+    let upper_half = "(i64.mul_wide_u (i64.extend_i32_u (local.get $n)) (i64.const -1)) (return (i32.wrap_i64))";
+    let plugin = load(&unlisted(&runtime, granted()), upper_half).await;
+    // Often enough to get into the pool.
+    for n in 1..200 {
+        assert_eq!(call!(plugin, call_run(n)).await, Ok(n - 1));
+    }
+}
+
+#[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
+mod with_map {
+    bellwether::wasmtime::component::bindgen!({
+        inline: "package test:proposals; world labels { export same: func(labels: map<u32, u32>) -> map<u32, u32>; }",
+        exports: { default: async },
+    });
+}
+bellwether::plugin_world!(with_map::Labels, with_map::LabelsPre);
+
+#[tokio::test]
+async fn map_passes_through_a_call_with_its_setting() {
+    let text = r#"(component
+        (core module $m (memory (export "memory") 1)
+            (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 64))
+            (func (export "same") (param i32 i32) (result i32)
+                (i32.store (i32.const 0) (local.get 0)) (i32.store (i32.const 4) (local.get 1)) (i32.const 0)))
+        (core instance $i (instantiate $m))
+        (alias core export $i "memory" (core memory $memory))
+        (alias core export $i "realloc" (core func $realloc))
+        (func (export "same") (param "labels" (map u32 u32)) (result (map u32 u32))
+            (canon lift (core func $i "same") (memory $memory) (realloc $realloc))))"#;
+    let runtime = build(Runtime::builder().compile_limits(CompileLimits::default().maps(true))).await;
+    let plugin = unlisted(&runtime, granted()).load_plugin::<with_map::Labels>(wat::parse_str(text).unwrap()).await.unwrap();
+    let labels = std::collections::HashMap::from([(1, 2), (3, 4)]);
+    assert_eq!(call!(plugin, call_same(labels.clone())).await, Ok(labels));
 }

@@ -78,7 +78,7 @@ pub(crate) fn split(wasm: &[u8], splitting: Splitting) -> Option<Split<'_>> {
     let outline = Outline::read(wasm)?;
     let is_worth_it = splitting == Splitting::Everything || outline.modules().any(core_module::CoreModule::is_interpreter);
     // An index that refers to nothing in the file could refer to something that is added here.
-    (is_worth_it && has_valid_structure(wasm)).then(|| writer::write(outline, splitting))?
+    (is_worth_it && has_valid_structure(wasm, WasmFeatures::all())).then(|| writer::write(outline, splitting))?
 }
 
 /// The name under which the rest of a component imports a module.
@@ -111,8 +111,8 @@ impl Move {
 }
 
 /// Validates all but the bodies of functions, which the compiler validates in the parts.
-fn has_valid_structure(wasm: &[u8]) -> bool {
-    let mut validator = Validator::new_with_features(WasmFeatures::all());
+pub(super) fn has_valid_structure(wasm: &[u8], features: WasmFeatures) -> bool {
+    let mut validator = Validator::new_with_features(features);
     parser(0).parse_all(wasm).all(|payload| payload.is_ok_and(|payload| validator.payload(&payload).is_ok()))
 }
 

@@ -66,7 +66,7 @@ impl ComponentInfo {
     }
 
     /// Why this version cannot use it, and what to change; `None` if it accepts the component. The text continues a sentence about it. Only
-    /// compiling shows whether its code and its types are valid, and only its platform knows the exports and imports of a plugin.
+    /// compiling shows whether its code and its types are valid, and only its platform knows the world of a plugin.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         self.refusal_with(UnknownImports::Refuse)
@@ -87,7 +87,7 @@ impl ComponentInfo {
     pub(crate) fn refusal_with(&self, unknown: UnknownImports) -> Option<String> {
         match self.kind() {
             ComponentKind::Stage => component::refusal(self),
-            ComponentKind::Plugin => None,
+            ComponentKind::Plugin => needed_imports(self).find(|name| is_incompatible(name)).and_then(other_version),
             ComponentKind::HttpHandler { .. } if cfg!(feature = "http") => unknown_imports(self, unknown),
             _ => of_program(self, unknown),
         }
@@ -112,9 +112,7 @@ pub(crate) fn of_program(info: &ComponentInfo, unknown: UnknownImports) -> Optio
 
 /// The text for a component with imports that the linker does not have.
 pub(crate) fn unknown_imports(info: &ComponentInfo, treatment: UnknownImports) -> Option<String> {
-    // What consists only of types need not be in the linker.
-    let needed = info.all_imports().iter().filter(|import| import.content.as_ref().is_some_and(|content| content.needs_host));
-    let unknown: Vec<_> = needed.map(|import| import.name.as_str()).filter(|name| !is_accepted(name)).collect();
+    let unknown: Vec<_> = needed_imports(info).filter(|name| !is_accepted(name)).collect();
     if let Some(text) = unknown.iter().find_map(|name| other_version(name)) {
         return Some(text);
     }
@@ -127,6 +125,25 @@ pub(crate) fn unknown_imports(info: &ComponentInfo, treatment: UnknownImports) -
         }
         _ => Some(format!("{text}. If it never calls them, set `trap_unknown_imports` or give --trap-unknown-imports")),
     }
+}
+
+/// What consists only of types need not be in the linker.
+fn needed_imports(info: &ComponentInfo) -> impl Iterator<Item = &str> {
+    let needed = info.all_imports().iter().filter(|import| import.content.as_ref().is_some_and(|content| content.needs_host));
+    needed.map(|import| import.name.as_str())
+}
+
+/// Whether an import of one of our packages has no version here that the linker could take for it.
+fn is_incompatible(import: &str) -> bool {
+    /// What compatible versions have in common.
+    fn series(version: &str) -> impl Iterator<Item = &str> {
+        version.split('.').take(if version.starts_with("0.") { 2 } else { 1 })
+    }
+    let (path, version) = import.split_once('@').unwrap_or((import, ""));
+    let Some((package, interface)) = path.split_once('/') else { return false };
+    let mut versions = PACKAGES.iter().filter(|own| own.name == package).peekable();
+    versions.peek().is_some()
+        && !versions.any(|own| own.interfaces.contains(&interface) && series(own.version).eq(series(version)))
 }
 
 pub(crate) fn is_accepted(name: &str) -> bool {

@@ -8,7 +8,7 @@ use super::code::Code;
 use super::pooled_code::PoolSizes;
 use super::unknown_imports::UnknownImports;
 use crate::component_info::{ComponentInfo, ComponentKind};
-use crate::engine::{CompiledComponent, Target, needs_trial};
+use crate::engine::{CompiledComponent, GUEST_STACK, Target, needs_trial};
 use crate::error::{Error, Invalid};
 use crate::runtime::{CodeCache, CompileLimits, RuntimeBuilder, Wasm};
 use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits};
@@ -46,7 +46,8 @@ impl RuntimeBuilder {
 
 impl Compiler {
     fn new(code_cache: &CodeCache, limits: CompileLimits, unknown_imports: UnknownImports) -> Result<Self, Error> {
-        let guests = Code::new(Target::GUEST, code_cache, limits.clone(), PoolSizes::default(), unknown_imports)?;
+        let target = Target::Guest { stack: GUEST_STACK, proposals: limits.proposals() };
+        let guests = Code::new(target, code_cache, limits.clone(), PoolSizes::default(), unknown_imports)?;
         if guests.cache().is_none() {
             let why = "is off or cannot be written, so no code could be kept: name a directory for it".to_owned();
             return Err(Invalid::Config { what: "the code cache".to_owned(), why }.into());
@@ -69,7 +70,7 @@ impl Compiler {
         if kind == ComponentKind::Stage {
             return self.compile_stage(&wasm.name(), wasm, StageLimits::default());
         }
-        let is_new = needs_trial(&bytes, Target::GUEST, self.guests.cache());
+        let is_new = needs_trial(&bytes, self.guests.target(), self.guests.cache());
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
         let code = match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
@@ -90,7 +91,7 @@ impl Compiler {
     /// As [`Compiler::compile`].
     pub fn compile_stage(&mut self, name: &str, wasm: impl Into<Wasm>, mut limits: StageLimits) -> Result<Compiled, Error> {
         let bytes = wasm.into().read(self.guests.compile_limits.size)?;
-        let is_new = needs_trial(&bytes, Target::Stage { has_images: true }, self.guests.cache());
+        let is_new = needs_trial(&bytes, self.stages.target(true), self.guests.cache());
         let (began, hits) = (Instant::now(), self.stages.code_cache_hits());
         // A fresh stage has the same code. It would load it twice, and the second time from the cache.
         limits.fresh = false;

@@ -23,7 +23,7 @@ pub(crate) fn refusal(info: &ComponentInfo) -> Option<String> {
 /// The text for imports that stages cannot have.
 pub(super) fn ungranted_imports(names: &[impl AsRef<str>]) -> String {
     format!(
-        "imports {}, which stages cannot import: a stage is pure, and can import only the WASI 0.2 interfaces that the standard library of its \
+        "imports {}, which stages cannot import: a stage is pure, and can import only the WASI interfaces that the standard library of its \
          language needs",
         names.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(", ")
     )

@@ -1,7 +1,7 @@
 //! Compiles and loads stages, on an engine that all stages of a program share.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use super::code::Code;
@@ -18,12 +18,11 @@ use crate::engine::{
     compile_within,
 };
 use crate::error::{Error, Invalid, StageFault};
+use crate::util::lock;
 
 /// The number of copy-on-write images from which the stages of tenants get none, because each takes a file descriptor. Their data is
 /// copied into each instance instead.
 const MAX_IMAGES: usize = 128;
-
-const MAPPING: Target = Target::Stage { has_images: true };
 
 /// The settings of a [`StageEngine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,13 +56,14 @@ impl StageEngine {
     /// [`Invalid::Config`] if the code cache's directory cannot be used, or this machine cannot run WebAssembly.
     pub fn new(options: &StageEngineOptions) -> Result<Self, Error> {
         let cache = options.code_cache.open()?;
-        let (mapping, copying) =
-            (PartCompiler::new(MAPPING, cache.clone())?, PartCompiler::new(Target::Stage { has_images: false }, cache)?);
-        let ticker = EpochTicker::start("bellwether-epoch", vec![mapping.engine().clone(), copying.engine().clone()])
-            .map_err(|error| MAPPING.unusable(format!("no thread could be started: {error}")))?;
+        let compile_limits = CompileLimits::default();
+        let target = Target::Stage { has_images: true, proposals: compile_limits.proposals() };
+        let compiler = PartCompiler::new(target, cache.clone())?;
+        let ticker = EpochTicker::start("bellwether-epoch", vec![compiler.engine().clone()])
+            .map_err(|error| target.unusable(format!("no thread could be started: {error}")))?;
         let shared = Arc::new(Shared {
-            mapping,
-            copying,
+            compilers: Mutex::new(vec![compiler]),
+            cache,
             pooling: OnceLock::new(),
             code: SharedCode::default(),
             pooled_code: SharedCode::default(),
@@ -74,10 +74,11 @@ impl StageEngine {
             options: options.clone(),
         });
         BUDGET.add_spare(&shared.kept);
-        Ok(Self { shared, compile_limits: CompileLimits::default() })
+        Ok(Self { shared, compile_limits })
     }
 
-    /// Sets the limits of the compiler for each component that is loaded from now on.
+    /// Sets the limits of the compiler for each component that is loaded from now on. They do not apply to one whose code a clone
+    /// of this engine has in use.
     #[must_use]
     pub fn with_compile_limits(mut self, limits: CompileLimits) -> Self {
         self.compile_limits = limits;
@@ -115,7 +116,7 @@ impl StageEngine {
     /// The number of components whose code was found in the code cache since this engine was created.
     #[must_use]
     pub fn code_cache_hits(&self) -> usize {
-        self.shared.mapping.cache().map_or(0, OpenCodeCache::hits)
+        self.shared.cache.as_ref().map_or(0, OpenCodeCache::hits)
     }
 
     /// The first half of [`StageEngine::load`], for a stage that can belong to one tenant. It runs no code of the stage.
@@ -129,11 +130,10 @@ impl StageEngine {
         check(name, limits)?;
         owner.map_or(Ok(()), |owner| owner.check_processor_time())?;
         let shared = &self.shared;
-        let compiler =
-            if owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES { &shared.mapping } else { &shared.copying };
         let code = shared.code.get_or_compile(wasm, |digest| {
             let unusable = |why| Error::from(Invalid::Component { name: name.to_owned(), why });
             ComponentInfo::parse(wasm).and_then(|info| accepted::refusal(&info).map_or(Ok(()), Err)).map_err(unusable)?;
+            let compiler = &shared.compiler(self.target(owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES))?;
             let component = compile_within(&self.compile_limits, name, wasm, digest, compiler, owner.map(|owner| owner.number))?;
             Code::link(component, digest, &shared.images).map_err(unusable)
         })?;
@@ -146,6 +146,10 @@ impl StageEngine {
         let code = self.shared.code.get(digest)?;
         let pooled = if self.wants_slots(&code, limits) { Some(self.shared.pooled_code.get(digest)?) } else { None };
         Some(StageCode { code, pooled })
+    }
+
+    pub(crate) fn target(&self, has_images: bool) -> Target {
+        Target::Stage { has_images, proposals: self.compile_limits.proposals() }
     }
 
     fn wants_slots(&self, code: &Code, limits: &StageLimits) -> bool {
@@ -184,7 +188,7 @@ impl StageEngine {
     /// The code for reserved slots, if there are any and the component fits them.
     fn pooled_code(&self, name: &str, code: &Code) -> Option<Arc<Code>> {
         let Shared { options, ticker, pooling, pooled_code, images, .. } = &*self.shared;
-        let reserve = || MemoryPool::reserve(MAPPING, options.reserved).inspect(|pool| ticker.add(pool.engine()));
+        let reserve = || MemoryPool::reserve(self.target(true), options.reserved).inspect(|pool| ticker.add(pool.engine()));
         let pool = pooling.get_or_init(reserve).as_ref()?;
         let copy = pooled_code.get_or_make(code.digest, || Code::link(pool.copy(&code.component)?, code.digest, images));
         copy.inspect_err(|why| tracing::debug!(stage = name, "a stage starts on demand: {why}")).ok()
@@ -207,10 +211,9 @@ impl StageCode {
 /// The state that all stages of an engine share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    /// Maps the data of a component into its instances.
-    mapping: PartCompiler,
-    /// Copies it: see [`MAX_IMAGES`].
-    copying: PartCompiler,
+    /// One for each target that was needed.
+    compilers: Mutex<Vec<PartCompiler>>,
+    cache: Option<OpenCodeCache>,
     /// Has the reserved slots, from the first fresh stage on. Other stages would fill them with idle instances.
     pub(super) pooling: OnceLock<Option<Arc<MemoryPool>>>,
     code: SharedCode<Code>,
@@ -220,6 +223,19 @@ pub(super) struct Shared {
     pub(super) threads: Threads,
     pub(super) ticker: EpochTicker,
     options: StageEngineOptions,
+}
+
+impl Shared {
+    fn compiler(&self, target: Target) -> Result<PartCompiler, Error> {
+        let mut compilers = lock(&self.compilers);
+        if let Some(compiler) = compilers.iter().find(|compiler| compiler.target == target) {
+            return Ok(compiler.clone());
+        }
+        let compiler = PartCompiler::new(target, self.cache.clone())?;
+        self.ticker.add(compiler.engine());
+        compilers.push(compiler.clone());
+        Ok(compiler)
+    }
 }
 
 fn check(name: &str, limits: &StageLimits) -> Result<(), Invalid> {

@@ -4,12 +4,14 @@
 //! instances. It implements the same traits as every other stage.
 //!
 //! # What a stage can access
-//! Nothing, because a stage has to be pure. The standard libraries of most languages import WASI 0.2 all the same, so a stage gets an
+//! Nothing, because a stage has to be pure. The standard libraries of most languages import WASI all the same, so a stage gets an
 //! implementation without files, network, arguments or environment, and with an empty standard input. Its clocks always show zero, and all
 //! instances get the same random numbers, so that the same input has the same output on every machine. (Hostile input can therefore slow
 //! down a stage that uses hash tables; its deadline limits that.) So a stage must not make nonces or keys from them.
-//! Output to stdout and stderr is discarded, but its end is included in the
-//! error of a trap. A component with any other import is not loaded.
+//! A component with any other import is not loaded.
+//!
+//! The error of a trap has the end of what the stage printed through WASI 0.2. The streams of WASI 0.3 discard what is written, and a
+//! read of them traps.
 //!
 //! # Where a stage runs
 //! Inputs of up to [`INLINE`] bytes are processed on the caller's thread, because a call takes less time than switching to another thread.

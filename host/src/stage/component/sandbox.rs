@@ -1,4 +1,4 @@
-//! The imports of stages: an implementation of WASI 0.2 that gives access to nothing.
+//! The imports of stages: an implementation of WASI 0.2 and 0.3 that gives access to nothing.
 //!
 //! wasmtime-wasi cannot be used. It blocks on tokio where a component may wait, and stages are called on tokio's workers, where blocking
 //! panics. Nothing in this file waits, does I/O, or returns different results on different machines.
@@ -10,7 +10,7 @@ use wasmtime::{Engine, StoreContextMut};
 use super::state::InstanceState;
 use crate::engine::CompiledComponent;
 
-/// The packages of WASI 0.2 that the standard libraries of languages import.
+/// The packages of WASI that the standard libraries of languages import.
 const PACKAGES: [&str; 6] = ["wasi:io", "wasi:cli", "wasi:clocks", "wasi:filesystem", "wasi:random", "wasi:sockets"];
 
 /// The most bytes that a stage can print in one call.
@@ -67,11 +67,12 @@ pub(super) fn has(name: &str) -> bool {
     interface(name).is_some()
 }
 
-/// Shortens `wasi:io/streams@0.2.6` to `io/streams`. `None` if it is not a WASI 0.2 interface that stages can import.
+/// Shortens `wasi:io/streams@0.2.6` to `io/streams`. `None` if it is not a WASI interface that stages can import.
 fn interface(name: &str) -> Option<&str> {
     let (path, version) = name.split_once('@')?;
     let (package, _) = path.split_once('/')?;
-    (PACKAGES.contains(&package) && version.starts_with("0.2.")).then(|| path.strip_prefix("wasi:"))?
+    let is_published = version.starts_with("0.2.") || (version.starts_with("0.3.") && package != "wasi:io");
+    (PACKAGES.contains(&package) && is_published).then(|| path.strip_prefix("wasi:"))?
 }
 
 /// Whether an interface contains only type names, as `types` of `bellwether:core` does.
@@ -96,6 +97,17 @@ struct Datetime {
     seconds: u64,
     nanoseconds: u32,
 }
+
+/// The same in WASI 0.3.
+#[derive(ComponentType, Lift, Lower)]
+#[component(record)]
+struct SystemInstant {
+    seconds: i64,
+    nanoseconds: u32,
+}
+
+/// A stream or a future of WASI 0.3, which `engine::without_async` has made a number. Libraries take 0 for no handle.
+const HANDLE: u32 = 1;
 
 type Cx<'a> = StoreContextMut<'a, InstanceState>;
 type Streamed<T> = (Result<T, StreamError>,);
@@ -137,12 +149,19 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
         | ("sockets/instance-network", "instance-network") => {
             inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((Resource::<()>::new_own(0),)))
         }
+        ("cli/stdin", "read-via-stream") => inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok(((HANDLE, HANDLE),))),
+        ("cli/stdout" | "cli/stderr", "write-via-stream") => inert.func_wrap(name, |_: Cx<'_>, (_,): (u32,)| Ok((HANDLE,))),
         ("cli/exit", "exit") => inert.func_wrap(name, |_: Cx<'_>, (status,): (Result<(), ()>,)| -> wasmtime::Result<()> {
             let status = if status.is_ok() { "success" } else { "failure" };
             Err(wasmtime::Error::msg(format!("it called exit with {status}, which ends a program, not a stage")))
         }),
         ("clocks/monotonic-clock", "now") => inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((0_u64,))),
-        ("clocks/monotonic-clock", "resolution") => inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((1_u64,))),
+        ("clocks/monotonic-clock" | "clocks/system-clock", "resolution" | "get-resolution") => {
+            inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((1_u64,)))
+        }
+        ("clocks/system-clock", "now") => {
+            inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((SystemInstant { seconds: 0, nanoseconds: 0 },)))
+        }
         ("clocks/wall-clock", "now") => inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((Datetime { seconds: 0, nanoseconds: 0 },))),
         ("clocks/wall-clock", "resolution") => {
             inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((Datetime { seconds: 1, nanoseconds: 0 },)))
@@ -185,14 +204,19 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
 
 /// The answer that stands for "nothing there", if the function's type has one: none, an empty list, or access denied.
 fn nothing(ty: &ComponentFunc, results: &mut [Val]) -> Option<()> {
+    const DENIALS: [&str; 2] = ["access-denied", "not-permitted"];
     for (ty, result) in ty.results().zip(results) {
         *result = match ty {
             Type::Option(_) => Val::Option(None),
             Type::List(_) => Val::List(Vec::new()),
             Type::Result(ty) => match ty.err() {
                 Some(Type::Enum(codes)) => {
-                    let denied = codes.names().find(|code| ["access-denied", "not-permitted"].contains(code))?;
+                    let denied = codes.names().find(|code| DENIALS.contains(code))?;
                     Val::Result(Err(Some(Box::new(Val::Enum(denied.to_owned())))))
+                }
+                Some(Type::Variant(codes)) => {
+                    let denied = codes.cases().find(|code| DENIALS.contains(&code.name))?;
+                    Val::Result(Err(Some(Box::new(Val::Variant(denied.name.to_owned(), None)))))
                 }
                 _ => return None,
             },
@@ -207,7 +231,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sandbox_has_only_wasi_0_2() {
+    fn sandbox_has_only_what_standard_libraries_import() {
+        assert_eq!(interface("wasi:cli/stdout@0.3.0"), Some("cli/stdout"));
         assert_eq!(interface("wasi:io/streams@0.2.6"), Some("io/streams"));
         for name in ["wasi:io/streams@0.3.0", "wasi:http/types@0.2.3", "bellwether:core/lock@0.1.0", "wasi:io/streams", "log"] {
             assert_eq!(interface(name), None, "{name}");
