@@ -114,8 +114,8 @@ impl PollTimer {
     }
 
     /// When to ask or to check next.
-    pub(super) fn due(&self) -> Instant {
-        if self.failures == 0 && !self.listening { self.due.min(self.listening_by) } else { self.due }
+    pub(super) fn due(&self, now: Instant) -> Instant {
+        if self.failures == 0 && !self.may_queue(now) { self.due.min(self.listening_by) } else { self.due }
     }
 }
 
@@ -135,14 +135,14 @@ mod tests {
         timer.begin_listening(poll_interval, now);
         timer.restart(poll_interval, now);
         assert!(!timer.is_due(now) && !timer.may_queue(now), "first it listens");
-        assert_eq!(timer.due(), now + 4 * SECOND, "but not for ever");
+        assert_eq!(timer.due(now), now + 4 * SECOND, "but not for ever");
         timer.set_listening(true, now);
         assert!(timer.is_due(now) && timer.may_queue(now));
         timer.ask(poll_interval, now, u64::MAX);
         timer.on_answer(Some(9 * SECOND), now);
-        assert_eq!(timer.due(), now + 4 * SECOND, "the longest pause");
+        assert_eq!(timer.due(now), now + 4 * SECOND, "the longest pause");
         timer.on_answer(Some(3 * SECOND), now);
-        assert_eq!(timer.due(), now + 3 * SECOND + LEASE_MARGIN, "the holder's lease");
+        assert_eq!(timer.due(now), now + 3 * SECOND + LEASE_MARGIN, "the holder's lease");
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         let mut timer = PollTimer::new(now);
         timer.on_failure(now, 0);
         timer.restart(Millis::new("retry", 2 * SECOND).unwrap(), now);
-        assert_eq!(timer.due(), now + back_off(1, 0));
+        assert_eq!(timer.due(now), now + back_off(1, 0));
     }
 
     #[test]
@@ -161,11 +161,11 @@ mod tests {
         let mut timer = PollTimer::new(now);
         timer.restart(poll_interval, now);
         timer.on_failure(now, 0);
-        let first = timer.due();
+        let first = timer.due(now);
         timer.poll_now(now);
-        assert!(!timer.may_queue(now) && timer.due() == first, "nothing hurries it");
+        assert!(!timer.may_queue(now) && timer.due(now) == first, "nothing hurries it");
         timer.on_failure(now, 0);
-        assert!(timer.due() > first);
+        assert!(timer.due(now) > first);
         timer.on_answer(None, now);
         assert!(timer.may_queue(now));
     }

@@ -288,7 +288,8 @@ impl<R> WaitQueue<R> {
             (Some(0), Some(until)) => return QueueAction::Sleep { until },
             _ if first_has_no_place || self.timer.is_due(now) => 0,
             (_, until) => {
-                return QueueAction::Sleep { until: until.map_or(self.timer.due(), |until| until.min(self.timer.due())) };
+                let due = self.timer.due(now);
+                return QueueAction::Sleep { until: until.map_or(due, |until| until.min(due)) };
             }
         };
         self.ask(at, now, random)

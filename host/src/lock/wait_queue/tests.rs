@@ -195,3 +195,12 @@ fn early_grants_all_find_their_waiters() {
     }
     assert!(queue.is_empty());
 }
+
+#[test]
+fn waiter_without_a_subscription_sleeps_until_its_next_poll() {
+    let now = Instant::now();
+    let mut queue = queue(1, false, now);
+    queue.set_listening(false, now);
+    assert!(asked(&queue.next_action(now, 0)).is_some());
+    assert_eq!(queue.next_action(now + MS, 0), QueueAction::Sleep { until: now + 50 * MS });
+}
