@@ -19,7 +19,7 @@ const COMPOSED: &str = r#"(component
         (func (export "same") (param i32 i32) (result i32)
             (call $set (local.get 1)) (call $wait (i64.const -1))
             (i32.store (i32.const 20) (local.get 0)) (i32.store (i32.const 24) (call $get)) (i32.const 16))
-        (func (export "trap") (param i32 i32) (result i32) nop nop nop unreachable))
+        (func (export "trap") (param i32 i32) (result i32) (i32.div_u (i32.const 7) (i32.load (i32.const 0)))))
     (component $inner
         (import "wait" (func $wait async (param "how-long" u64)))
         (core func $get (canon context.get i32 0))
@@ -85,7 +85,8 @@ async fn stage_with_wasi_0_3_can_be_composed_and_has_the_offsets_of_its_file() {
     let wasm = wat::parse_str(COMPOSED).unwrap();
     let stage = load(&wasm, false);
     assert_eq!(stage.serialize("a value".into()).await.unwrap(), "a value");
-    let trap = wasm.windows(5).position(|code| code == [0x01, 0x01, 0x01, 0x00, 0x0b]).unwrap() + 3;
+    let load_and_divide = [0x28, 0x02, 0x00, 0x6e];
+    let trap = wasm.windows(4).position(|code| code == load_and_divide).unwrap() + 3;
     let why = stage.deserialize("a value".into()).await.unwrap_err().to_string();
     assert!(why.contains(&format!(" {trap:#x} - ")), "{trap:#x}: {why}");
 }
