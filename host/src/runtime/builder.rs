@@ -355,6 +355,7 @@ impl RuntimeBuilder {
     }
 
     /// The limits of the compiler so far, such as those of a configuration.
+    #[must_use]
     pub fn get_compile_limits(&self) -> &CompileLimits {
         &self.compile_limits
     }
