@@ -62,6 +62,15 @@ def test_packages_of_the_platform_come_first(tmp_path, part, version):
     assert imports(tmp_path, adds_http=True) == {"error", "outgoing_handler", "poll", "streams", "types"}
 
 
+def test_partial_packages_of_a_binary_world_are_completed(tmp_path):
+    project(tmp_path, "world plugin { import wasi:io/error@0.2.0; import wasi:clocks/wall-clock@0.2.0; }")
+    (tmp_path / "wit/deps/clocks.wit").write_text("package wasi:clocks@0.2.0; interface wall-clock { now: func(); } // the end")
+    (tmp_path / "wit/deps/io").mkdir()
+    (tmp_path / "wit/deps/io/error.wit").write_text("package wasi:io@0.2.0; interface error { resource error; }")
+    (tmp_path / "wit/deps/io/poll.wit").write_text("package wasi:io@0.2.0; interface poll { resource pollable; }")
+    assert imports(tmp_path, adds_http=True) == {"error", "outgoing_handler", "poll", "streams", "types", "wall_clock"}
+
+
 def test_error_of_the_world_names_the_file_of_the_project(tmp_path):
     with pytest.raises(SystemExit) as caught:
         imports(project(tmp_path, "world plugin { import missing; }"), adds_http=True)

@@ -51,7 +51,7 @@ class Tool:
 def write_bindings(project: Path, world: str, folder: Path, *, adds_http: bool) -> Tool:
     """Writes the module `wit_world` into `folder`. With `adds_http`, the world gets outgoing requests if it has none."""
     tool = Tool(project, project / "wit", ["--world", world])
-    text = re.sub(r"(?s)//[^\n]*|/\*.*?\*/", "", "\n".join(file.read_text("utf-8", "replace") for file in sorted(tool.wit.rglob("*.wit"))))
+    text = _declarations(sorted(tool.wit.rglob("*.wit")))
     packages = dict.fromkeys(re.findall(r"\bpackage\s+([\w:-]+)(@[\w.+-]+)?\s*[;{]", text.replace("%", "")))
     own = next((version for name, version in packages if name == "wasi:http" and version.startswith("@0.2.")), None)
     version = own or f"@{_VERSION}"
@@ -59,10 +59,12 @@ def write_bindings(project: Path, world: str, folder: Path, *, adds_http: bool) 
     # A platform's own copy of the package can have only the part that answers requests.
     adds_http = adds_http and (own is None or re.search(r"\binterface\s+outgoing-handler\b", text) is not None)
     if adds_http or (own is None and handler in text):
-        # Each package may be defined only once.
-        parts = [] if own else re.split(r"(?m)^(?=package )", Path(__file__).with_name("_http.wit").read_text("utf-8"))
-        parts = [part for part in parts if not any(part.startswith(f"package {name}{number} ") for name, number in packages)]
         tool.wit = _copy(tool.wit, folder.with_name(f"{folder.name}-wit"))
+        parts = [] if own else re.split(r"(?m)^(?=package )", Path(__file__).with_name("_http.wit").read_text("utf-8"))
+        for part in filter(None, parts):
+            _complete(tool.wit / "deps", part)
+        # Each package may be defined only once.
+        parts = [part for part in parts if not any(part.startswith(f"package {name}{number} ") for name, number in packages)]
         # The tool can merge several worlds, but it then panics on the types of a world itself.
         parts += [f"world {_SENDING_WORLD} {{ include {world}; import {handler}; }}\n"] if adds_http else []
         (tool.wit / f"{_SENDING_WORLD}.wit").write_text("".join(parts), "utf-8")
@@ -75,6 +77,22 @@ def write_bindings(project: Path, world: str, folder: Path, *, adds_http: bool) 
         tool.options += [f"--import-interface-name={name}/{kept}{number}={kept}" for name, number in others for kept in _ADDED if kept in modules]
         tool.write_bindings(folder)
     return tool
+
+
+def _declarations(files: list[Path]) -> str:
+    return re.sub(r"(?s)//[^\n]*|/\*.*?\*/", "", "\n".join(file.read_text("utf-8", "replace") for file in files))
+
+
+def _complete(deps: Path, package: str) -> None:
+    """Adds missing interfaces to the project's copy of a package. A copy from a binary package has only those that its world uses."""
+    for entry in deps.glob("*"):
+        files = sorted(entry.glob("*.wit")) if entry.is_dir() else [entry]
+        text = _declarations(files).replace("%", "")
+        if f"package {package.split()[1]};" in text:
+            present = re.findall(r"\binterface\s+([\w-]+)", text)
+            interfaces = re.finditer(r"(?ms)^    interface ([\w-]+) .*?^    }", package)
+            with files[0].open("a", encoding="utf-8") as file:
+                file.writelines(f"\n{interface[0]}\n" for interface in interfaces if interface[1] not in present)
 
 
 def _copy(wit: Path, copy: Path) -> Path:
