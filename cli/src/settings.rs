@@ -16,7 +16,7 @@ use bellwether::{Runtime, RuntimeBuilder, Tenant};
 use clap::{ArgAction, Args};
 
 use crate::failure::{Failure, status};
-use crate::output::LogFormat;
+use crate::output::{self, LogFormat};
 use crate::stages::{self, Stages};
 use crate::{registries, traces};
 
@@ -378,7 +378,8 @@ impl Settings {
 
     /// The default limits with the configuration's proposals, for commands that try a component apart from the other settings.
     pub(crate) fn limits_for_trials(&self) -> CompileLimits {
-        let configured = self.components().map(|(builder, _)| builder.get_compile_limits().clone()).unwrap_or_default();
+        let components = self.components().inspect_err(|why| output::warn(&format!("the configuration is ignored: {why}")));
+        let configured = components.map(|(builder, _)| builder.get_compile_limits().clone()).unwrap_or_default();
         CompileLimits::default().maps(configured.maps).wide_arithmetic(configured.wide_arithmetic)
     }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
-use wit_bindgen_core::wit_parser::{Resolve, SourceMap, UnresolvedPackageGroup};
+use wit_bindgen_core::wit_parser::{PackageName, Resolve, SourceMap, UnresolvedPackageGroup};
 use wit_component::WitPrinter;
 
 use super::World;
@@ -29,6 +29,8 @@ pub(crate) struct WorldOptions {
 pub(crate) struct WitFiles {
     /// The package of the world is the first.
     packages: Vec<Package>,
+    /// These count only if another package uses them, and none has their name.
+    spare: Vec<Package>,
     unstable: bool,
 }
 
@@ -42,7 +44,14 @@ impl WorldOptions {
     /// If a file cannot be read or is no valid WIT, and if it is not clear which world is meant.
     pub(crate) fn read(&self, unstable: bool) -> Result<Option<(World, WitFiles)>, Failure> {
         let Some(path) = &self.world else { return Ok(None) };
-        let mut files = WitFiles { packages: read_binary(path)?.map_or_else(|| read_with_deps(path), Ok)?, unstable };
+        let (packages, mut spare) = match read_binary(path)? {
+            Some(packages) => (packages, Vec::new()),
+            None => read_with_deps(path)?,
+        };
+        for own in wit::packages() {
+            spare.push(own.into_iter().map(|(path, text)| (path.into(), text.to_owned())).collect());
+        }
+        let mut files = WitFiles { packages, spare, unstable };
         let world = files.world(self.world_name.as_deref())?;
         Ok(Some((world, files)))
     }
@@ -74,18 +83,13 @@ impl WitFiles {
         Ok(files)
     }
 
-    /// Adds the packages of bellwether that are missing, and resolves all packages.
+    /// Adds the spare packages that are missing, and resolves all packages.
     fn world(&mut self, name: Option<&str>) -> Result<World, Failure> {
         let mut groups = self.packages.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        for own in wit::packages() {
-            let package: Package = own.into_iter().map(|(path, text)| (path.into(), text.to_owned())).collect();
-            let group = parse(&package)?;
-            let present = || groups.iter().flat_map(|group| group.nested.iter().chain([&group.main]));
-            let own = &group.main.name;
-            if present().any(|other| other.foreign_deps.contains_key(own)) && present().all(|other| other.name != *own) {
-                groups.push(group);
-                self.packages.push(package);
-            }
+        let mut spare = self.spare.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        while let Some(index) = spare.iter().position(|group| is_missing(&group.main.name, &groups)) {
+            groups.push(spare.remove(index));
+            self.packages.push(self.spare.remove(index));
         }
         let (main, mut resolve) = (groups.remove(0), Resolve::default());
         resolve.all_features = self.unstable;
@@ -105,6 +109,11 @@ impl WitFiles {
         })?;
         Ok(World { resolve, id })
     }
+}
+
+fn is_missing(name: &PackageName, groups: &[UnresolvedPackageGroup]) -> bool {
+    let present = || groups.iter().flat_map(|group| group.nested.iter().chain([&group.main]));
+    present().any(|other| other.foreign_deps.contains_key(name)) && present().all(|other| other.name != *name)
 }
 
 fn parse(package: &Package) -> Result<UnresolvedPackageGroup, Failure> {
@@ -137,16 +146,22 @@ fn read_binary(path: &Path) -> Result<Option<Vec<Package>>, Failure> {
     [main].into_iter().chain(others.map(|(id, _)| id)).map(print).collect::<Result<_, _>>().map(Some)
 }
 
-/// A package in text, and those in `deps` beside its files.
-fn read_with_deps(path: &Path) -> Result<Vec<Package>, Failure> {
+/// A package in text with those in `deps` beside its files, and apart from them the binary packages there.
+fn read_with_deps(path: &Path) -> Result<(Vec<Package>, Vec<Package>), Failure> {
     let folder = if path.is_dir() { path } else { path.parent().unwrap_or(Path::new("")) };
     let (mut packages, deps) = (vec![read_package(path)?], folder.join("deps"));
-    if deps.is_dir() {
-        for entry in entries(&deps)?.iter().filter(|entry| entry.is_dir() || is_wit(entry)) {
-            packages.push(read_package(entry)?);
+    let (mut whole, mut partial) = (Vec::new(), Vec::new());
+    for entry in if deps.is_dir() { entries(&deps)? } else { Vec::new() } {
+        if entry.is_dir() || is_wit(&entry) {
+            packages.push(read_package(&entry)?);
+        } else if entry.extension().is_some_and(|extension| extension == "wasm") {
+            // The folder can also hold components that a build composes.
+            let mut found = read_binary(&entry).ok().flatten().into_iter().flatten();
+            whole.extend(found.next());
+            partial.extend(found);
         }
     }
-    Ok(packages)
+    Ok((packages, [whole, partial].concat()))
 }
 
 /// A file, or the files of a folder.

@@ -93,6 +93,10 @@ fn world_can_be_a_binary_package() {
     assert!(run_in(&files, &["check", &plugin, "--world", "shop.wasm"]).ok().contains("problems  0"));
     run_in(&files, &["new", "plugin", "new", "--language", "python", "--world", "shop.wasm"]).ok();
     run_in(&files, &["check", &plugin, "--world", "new/wit"]).ok();
+    let text = b"package my:own; world own { include my:shop/shop; }";
+    let with_deps =
+        folder(&[("own.wit", text), ("deps/shop.wasm", &binary), ("deps/again.wasm", &binary), ("deps/x.wasm", b"\0asm")]);
+    assert!(run_in(&with_deps, &["check", &plugin, "--world", "."]).ok().contains("problems  0"));
     for (world, problem) in [("cut.wasm", "is no binary package"), (&plugin, "is a built component")] {
         let refused = run_in(&files, &["check", &plugin, "--world", world]);
         assert!(refused.status != 0 && refused.stderr.contains(problem), "{refused:?}");
@@ -167,4 +171,11 @@ fn world_that_cannot_be_used_creates_no_project() {
     let files = folder(&[("shop.wit", SHOP.as_bytes())]);
     assert!(run_in(&files, &["new", "http", "app", "--world", "shop.wit"]).failed(2).contains("write `new plugin`"));
     assert!(run_in(&files, &["new", "plugin", "app", "--world", "absent.wit"]).failed(66).contains("cannot read absent.wit"));
+}
+
+#[test]
+fn check_says_that_it_ignores_an_invalid_configuration() {
+    let files = folder(&[("shop.wit", SHOP.as_bytes()), ("wrong.toml", b"[code]\nmaps = true")]);
+    let checked = run_in(&files, &["check", &built("example-tickets"), "--world", "shop.wit", "--config", "wrong.toml"]);
+    assert!(checked.status == 0 && checked.stderr.contains("the configuration is ignored"), "{checked:?}");
 }
