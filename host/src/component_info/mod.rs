@@ -18,6 +18,7 @@ pub struct ComponentInfo {
     is_module: bool,
     imports: Vec<Import>,
     exports: Vec<String>,
+    may_export_async: bool,
     language: Option<Language>,
     has_line_table: bool,
     tools: Vec<String>,
@@ -219,6 +220,11 @@ impl ComponentInfo {
     /// The imports with what they consist of.
     pub(crate) fn all_imports(&self) -> &[Import] {
         &self.imports
+    }
+
+    /// `false` if all its exports are synchronous. Otherwise only compiling shows whether they are.
+    pub(crate) fn may_export_async(&self) -> bool {
+        self.may_export_async
     }
 
     /// The text for a core module, with the command that builds a component in its language; `None` for a component.

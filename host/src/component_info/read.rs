@@ -53,11 +53,12 @@ impl ComponentInfo {
                 Damage::TooMany(what) => format!("has more than {MAX_NAMES} {what}: build it with fewer"),
             })?;
         }
-        let Outline { imports, exports, producers, .. } = outline;
+        let Outline { imports, exports, may_export_async, producers, .. } = outline;
         Ok(Self {
             is_module,
             imports,
             exports,
+            may_export_async,
             language: producers.language(),
             has_line_table: producers.has_line_table,
             tools: producers.tools,
@@ -113,6 +114,7 @@ struct Outline<'a> {
     file: &'a [u8],
     imports: Vec<Import>,
     exports: Vec<String>,
+    may_export_async: bool,
     producers: Producers,
     /// The number of types so far.
     types: u64,
@@ -123,7 +125,7 @@ struct Outline<'a> {
 impl<'a> Outline<'a> {
     fn new(file: &'a [u8]) -> Self {
         let (imports, exports, producers) = (Vec::new(), Vec::new(), Producers::default());
-        Self { file, imports, exports, producers, types: 0, instances: HashMap::new() }
+        Self { file, imports, exports, may_export_async: false, producers, types: 0, instances: HashMap::new() }
     }
 
     fn add_section(&mut self, payload: Payload<'_>, nested: &[u8]) -> Result<(), Damage> {
@@ -159,6 +161,7 @@ impl<'a> Outline<'a> {
                 }
             }
             Payload::ModuleSection { .. } => self.producers.add_module(nested),
+            Payload::ComponentSection { .. } => self.may_export_async |= may_define_functions(nested),
             Payload::CustomSection(section) => self.producers.add(&section),
             _ => {}
         }
@@ -170,15 +173,30 @@ impl<'a> Outline<'a> {
         self.types = first.saturating_add(u64::from(types.count()));
         let bytes = self.file.get(types.range()).unwrap_or_default();
         if bytes.len() > MAX_TYPES || most_levels(bytes) > MAX_LEVELS || self.instances.len() > MAX_NAMES {
+            self.may_export_async = true;
             return Ok(());
         }
         for (index, ty) in (first..).zip(types) {
-            if let ComponentType::Instance(items) = ty? {
-                self.instances.insert(index, content(&items));
+            match ty? {
+                ComponentType::Instance(items) => {
+                    self.instances.insert(index, content(&items));
+                }
+                ComponentType::Func(function) => self.may_export_async |= function.async_,
+                _ => {}
             }
         }
         Ok(())
     }
+}
+
+/// `false` for the nested component that tools write for an exported interface, which only passes functions on.
+fn may_define_functions(component: &[u8]) -> bool {
+    let mut found = false;
+    let read = sections(component, &mut |payload, _| {
+        found |= matches!(payload, Payload::ComponentCanonicalSection(_) | Payload::ComponentSection { .. });
+        Ok(())
+    });
+    found || read.is_err()
 }
 
 /// How many levels the types of a section can have at most: each further one begins with such a pair of bytes (component model, binary format).

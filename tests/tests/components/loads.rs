@@ -151,3 +151,26 @@ fn plugin_is_refused_unloaded_only_for_an_import_that_cannot_link() {
         assert_eq!(refusal.is_some_and(|why| why.contains("build it against")), is_refused, "{import}");
     }
 }
+
+#[test]
+fn plugin_is_refused_unloaded_if_no_export_can_wait_for_its_import() {
+    let export = |kind: &str| {
+        format!(
+            r#"(core module $m (func (export "f"))) (core instance $i (instantiate $m))
+            (func (export "f") {kind} (canon lift (core func $i "f")))"#
+        )
+    };
+    let composed = format!(r#"(component $c {}) (instance (export "a:b/c") (instantiate $c))"#, export("async"));
+    let (lock, clock) = ("bellwether:core/lock@1.0.0", "wasi:clocks/monotonic-clock@0.3.0");
+    for (import, exports, is_refused) in [
+        (lock, export(""), true),
+        (lock, export("") + r#"(component (import "f" (func $f)) (export "g" (func $f)))"#, true),
+        (lock, export("async"), false),
+        (lock, composed, false),
+        (clock, export(""), false),
+    ] {
+        let text = format!(r#"(component (import "{import}" (instance (export "f" (func async)))) {exports})"#);
+        let refusal = bellwether::runtime::ComponentInfo::read(wat::parse_str(&text).unwrap()).unwrap().refusal();
+        assert_eq!(refusal.map(|why| why.contains("could not wait")), is_refused.then_some(true), "{text}");
+    }
+}

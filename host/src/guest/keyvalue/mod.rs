@@ -3,8 +3,6 @@
 //! Their functions are synchronous: the host suspends the guest until there is an answer. Two drafts are in use, which linkers treat as
 //! different packages. They share everything here but their types.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use wasmtime::component::types::{ComponentItem, Type};
 use wasmtime::component::{Component, Linker, Resource};
@@ -68,27 +66,26 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>)
     newer::batch::add_to_linker::<T, HasBellwether>(linker, T::bellwether)
 }
 
-/// The linker for a component whose `get-many` returns every key, as that of Spin does. The draft has changed this type without a
-/// new version, so one linker cannot have both.
-pub(crate) fn linker_for<'l, T: BellwetherView + 'static>(
-    component: &Component,
-    linker: &'l Linker<T>,
-) -> wasmtime::Result<Cow<'l, Linker<T>>> {
+/// Whether a component's `get-many` returns every key, as that of Spin does.
+pub(crate) fn expects_spin_batch(component: &Component) -> bool {
+    matches!(item_of_get_many(component), Some(Type::Tuple(_)))
+}
+
+/// A copy of the linker with Spin's `get-many`. The draft has changed this type without a new version, so one linker cannot have both.
+pub(crate) fn with_spin_batch<T: BellwetherView + 'static>(linker: &Linker<T>) -> wasmtime::Result<Linker<T>> {
     use self::draft2::wasi::keyvalue::store::Host as _;
 
-    let mut linker = Cow::Borrowed(linker);
-    if matches!(item_of_get_many(component), Some(Type::Tuple(_))) {
-        let mut batch = linker.to_mut().allow_shadowing(true).instance(BATCH)?;
-        batch.func_wrap_async("get-many", |mut store, (bucket, keys): (Resource<BucketEntry>, Vec<String>)| {
-            Box::new(async move {
-                let mut guest = store.data_mut().bellwether();
-                Ok((match guest.get_values(&bucket, keys).await {
-                    Ok(pairs) => Ok(pairs),
-                    Err(failure) => Err(guest.convert_error(failure)?),
-                },))
-            })
-        })?;
-    }
+    let mut linker = linker.clone();
+    let mut batch = linker.allow_shadowing(true).instance(BATCH)?;
+    batch.func_wrap_async("get-many", |mut store, (bucket, keys): (Resource<BucketEntry>, Vec<String>)| {
+        Box::new(async move {
+            let mut guest = store.data_mut().bellwether();
+            Ok((match guest.get_values(&bucket, keys).await {
+                Ok(pairs) => Ok(pairs),
+                Err(failure) => Err(guest.convert_error(failure)?),
+            },))
+        })
+    })?;
     Ok(linker)
 }
 

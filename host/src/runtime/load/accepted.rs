@@ -1,10 +1,11 @@
 //! Which components can be guests here, decided by the names of their exports and imports, before anything is compiled.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use super::source::Wasm;
 use super::unknown_imports::UnknownImports;
-use crate::component_info::{ComponentInfo, ComponentKind, Import, Language, is_stage};
+use crate::component_info::{ComponentInfo, ComponentKind, Language, is_stage};
 use crate::error::{Error, Invalid};
 use crate::guest::{Calls, PACKAGES, Package};
 use crate::runtime::wasi;
@@ -12,6 +13,9 @@ use crate::stage::component;
 
 /// The entry point in the world `guest`.
 const RUN: &str = "wasi:cli/run@0.3.0";
+
+/// What [`cannot_wait`] calls the exports of a plugin.
+pub(crate) const SYNCHRONOUS_EXPORTS: &str = "its synchronous exports";
 
 /// The start of the names of bellwether's packages.
 const NAMESPACE: &str = "bellwether:";
@@ -87,7 +91,7 @@ impl ComponentInfo {
     pub(crate) fn refusal_with(&self, unknown: UnknownImports) -> Option<String> {
         match self.kind() {
             ComponentKind::Stage => component::refusal(self),
-            ComponentKind::Plugin => needed_imports(self).find(|name| is_incompatible(name)).and_then(other_version),
+            ComponentKind::Plugin => of_plugin(self),
             ComponentKind::HttpHandler { .. } if cfg!(feature = "http") => unknown_imports(self, unknown),
             _ => of_program(self, unknown),
         }
@@ -102,12 +106,19 @@ pub(crate) fn of_program(info: &ComponentInfo, unknown: UnknownImports) -> Optio
         _ => return Some(without_run(&info.exports().collect::<Vec<_>>(), info.language())),
     };
     let run = info.exports().find(|name| synchronous && name.starts_with("wasi:cli/run@0.2."));
-    let waits = |import: &Import| {
-        let function = import.content.as_ref()?.asynchronous.as_deref()?;
-        Some(cannot_wait(&import.name, function, &format!("its synchronous `{}`", run?)))
-    };
-    unknown_imports(info, unknown)
-        .or_else(|| info.all_imports().iter().filter(|import| !is_of_standard_library(&import.name)).find_map(waits))
+    unknown_imports(info, unknown).or_else(|| waiting_import(info, &format!("its synchronous `{}`", run?)))
+}
+
+/// Why no platform can load a plugin.
+fn of_plugin(info: &ComponentInfo) -> Option<String> {
+    let incompatible = needed_imports(info).find(|name| is_incompatible(name)).and_then(other_version);
+    incompatible.or_else(|| waiting_import(info, SYNCHRONOUS_EXPORTS).filter(|_| !info.may_export_async()))
+}
+
+/// The text for the first import that synchronous `exports` cannot call.
+fn waiting_import(info: &ComponentInfo, exports: &str) -> Option<String> {
+    let mut imports = info.all_imports().iter().filter(|import| !is_of_standard_library(&import.name));
+    imports.find_map(|import| Some(cannot_wait(&import.name, import.content.as_ref()?.asynchronous.as_deref()?, exports)))
 }
 
 /// The text for a component with imports that the linker does not have.
@@ -117,7 +128,7 @@ pub(crate) fn unknown_imports(info: &ComponentInfo, treatment: UnknownImports) -
         return Some(text);
     }
     let listed = unknown.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
-    let text = format!("imports {listed}, which guests cannot import. They can import {}", can_import());
+    let text = format!("imports {listed}, which guests cannot import. They can import {}", alternatives(&unknown));
     match info.language() {
         _ if unknown.is_empty() || treatment == UnknownImports::Trap => None,
         Some(Language::JavaScript) if unknown.iter().all(|name| name.starts_with("wasi:http/")) => {
@@ -208,8 +219,23 @@ pub(crate) fn cannot_wait(import: &str, function: &str, exports: &str) -> String
     )
 }
 
-/// What guests can import, as a part of a sentence.
-pub(crate) fn can_import() -> String {
+/// What guests can import in the place of these imports, as a part of a sentence.
+pub(crate) fn alternatives(unknown: &[&str]) -> String {
+    let packages: BTreeSet<_> = unknown.iter().filter_map(|name| name.split('/').next()).collect();
+    let versions: Vec<_> = packages.into_iter().flat_map(wasi_versions).collect();
+    if versions.is_empty() { all_packages() } else { versions.join(" or ") }
+}
+
+/// What the host has of one package of WASI.
+fn wasi_versions(package: &str) -> impl Iterator<Item = String> {
+    let listed = IMPORTS.iter().filter(move |(name, ..)| *name == package).map(|(name, version, interfaces)| {
+        format!("`{name}/{{{}}}@{version}{}`", interfaces.replace(' ', ","), if version.ends_with('.') { "x" } else { "" })
+    });
+    let single = wasi::config::INTERFACES.into_iter().chain(wasi::logging::INTERFACES);
+    listed.chain(single.filter(move |name| name.split('/').next() == Some(package)).map(|name| format!("`{name}`")))
+}
+
+fn all_packages() -> String {
     format!(
         "{} or an earlier version, `wasi:keyvalue`, `wasi:config`, `wasi:logging`, and WASI 0.2 and 0.3{}",
         newest_interfaces(" and "),

@@ -33,10 +33,16 @@ pub(crate) fn command(
 
 /// Links a component. An error says which import is missing, and what to do.
 pub(crate) fn linked(component: &CompiledComponent, linker: &Linker<Host>) -> Result<InstancePre<Host>, String> {
-    keyvalue::linker_for(component, linker).and_then(|linker| component.link(&linker)).map_err(|why| {
-        let ty = component.component_type();
-        let other_version = ty.imports(component.engine()).find_map(|(name, _)| accepted::other_version(name));
-        let text = || format!("imports what guests cannot import: {why:#}. They can import {}", accepted::can_import());
+    // The plain linker comes first, because a platform can have put its own `get-many` there.
+    let linked = component.link(linker).or_else(|why| {
+        if keyvalue::expects_spin_batch(component) { component.link(&keyvalue::with_spin_batch(linker)?) } else { Err(why) }
+    });
+    linked.map_err(|why| {
+        let (ty, why) = (component.component_type(), format!("{why:#}"));
+        let imports = || ty.imports(component.engine()).map(|(name, _)| name);
+        let other_version = imports().find_map(accepted::other_version);
+        let unknown: Vec<_> = imports().filter(|name| !accepted::is_accepted(name) && why.contains(name)).collect();
+        let text = || format!("imports what guests cannot import: {why}. They can import {}", accepted::alternatives(&unknown));
         other_version.unwrap_or_else(text)
     })
 }
@@ -50,7 +56,7 @@ pub(crate) fn refuse_calls_that_trap(component: &Component) -> Result<(), String
         ComponentItem::ComponentInstance(instance) => instance.exports(engine).any(|(_, item)| is_async(item.ty)),
         item => is_async(item),
     });
-    if any_async { Ok(()) } else { refuse_async_imports(component, engine, "its synchronous exports") }
+    if any_async { Ok(()) } else { refuse_async_imports(component, engine, accepted::SYNCHRONOUS_EXPORTS) }
 }
 
 /// The export by which a component is run.

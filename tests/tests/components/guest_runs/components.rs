@@ -84,6 +84,34 @@ async fn error_for_an_unknown_import_names_it() {
 }
 
 #[tokio::test]
+async fn error_for_another_version_of_wasi_lists_only_that_package() {
+    let runtime = builder().build().await.unwrap();
+    let (tenant, functions) = (unlisted(&runtime, granted()), runtime.platform_functions(|_| Ok(())).unwrap());
+    for (name, known) in [
+        ("wasi:config/store@0.2.0", "`wasi:config/store@0.2.0-rc.1`"),
+        ("wasi:io/poll@0.3.0", "`wasi:io/{error,poll,streams}@0.2.x`"),
+    ] {
+        let bytes = wat::parse_str(command(&format!(r#"(import "{name}" (instance (export "f" (func))))"#))).unwrap();
+        for text in [refusal(&bytes).await, tenant.load_with(&functions, bytes).await.unwrap_err().to_string()] {
+            assert_says(&text, &[name, known]);
+            assert!(!text.contains("bellwether:") && !text.contains("wasi:keyvalue"), "{text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn platform_keeps_its_own_get_many() {
+    const BATCH: &str = "wasi:keyvalue/batch@0.2.0-draft2";
+    let runtime = builder().build().await.unwrap();
+    let functions = runtime.platform_functions(|linker| {
+        linker.allow_shadowing(true).instance(BATCH)?.func_wrap("get-many", |_, (): ()| Ok((Ok::<_, ()>(vec![(1_u8, 2_u8)]),)))
+    });
+    let import = format!(r#"(import "{BATCH}" (instance (export "get-many" (func (result (result (list (tuple u8 u8))))))))"#);
+    let guest = unlisted(&runtime, granted()).load_with(&functions.unwrap(), wat::parse_str(command(&import)).unwrap()).await;
+    assert!(guest.unwrap().run(GuestRun::default()).await.unwrap().success());
+}
+
+#[tokio::test]
 async fn synchronous_command_runs_unless_it_has_to_wait() {
     let tenant = tenant().await;
     let guest = tenant.load(Wasm::named("good.wasm", wat::parse_str(command("")).unwrap())).await.unwrap();
