@@ -75,6 +75,7 @@ const CASES: &[Case] = &[
     Case { name: "cache-compute-hit-64-keys", goal: "≤ 2.4 ×", ..MANY_KEYS },
     Case { name: "cache-compute-hit-64-keys-threads", has_two_threads: true, goal: "≤ 2.4 ×", ..MANY_KEYS },
     Case { name: "cache-compute-hit-64-keys-network", ..MANY_KEYS },
+    Case { name: "cache-compute-hit-64-keys-lz4", settings: |cache| cache.compressor("lz4"), ..MANY_KEYS },
     Case { name: "cache-compute-hit-64-keys-none", settings: |cache| cache.compressor("none"), ..MANY_KEYS },
     Case {
         name: "cache-compute-hit-64-keys-none-threads",
