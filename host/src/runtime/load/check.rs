@@ -34,10 +34,10 @@ pub(crate) fn command(
 /// Links a component. An error says which import is missing, and what to do.
 pub(crate) fn linked(component: &CompiledComponent, linker: &Linker<Host>) -> Result<InstancePre<Host>, String> {
     // The plain linker comes first, because a platform can have put its own `get-many` there.
-    let linked = component.link(linker).or_else(|why| {
+    let outcome = component.link(linker).or_else(|why| {
         if keyvalue::expects_spin_batch(component) { component.link(&keyvalue::with_spin_batch(linker)?) } else { Err(why) }
     });
-    linked.map_err(|why| {
+    outcome.map_err(|why| {
         let (ty, why) = (component.component_type(), format!("{why:#}"));
         let imports = || ty.imports(component.engine()).map(|(name, _)| name);
         let other_version = imports().find_map(accepted::other_version);
