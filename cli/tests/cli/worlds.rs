@@ -93,9 +93,9 @@ fn world_can_be_a_binary_package() {
     assert!(run_in(&files, &["check", &plugin, "--world", "shop.wasm"]).ok().contains("problems  0"));
     run_in(&files, &["new", "plugin", "new", "--language", "python", "--world", "shop.wasm"]).ok();
     run_in(&files, &["check", &plugin, "--world", "new/wit"]).ok();
-    let text = b"package my:own; world own { include my:shop/shop; }";
+    let text = b"package my:mall; world mall { include my:shop/shop; }";
     let with_deps =
-        folder(&[("own.wit", text), ("deps/shop.wasm", &binary), ("deps/again.wasm", &binary), ("deps/x.wasm", b"\0asm")]);
+        folder(&[("mall.wit", text), ("deps/shop.wasm", &binary), ("deps/again.wasm", &binary), ("deps/x.wasm", b"\0asm")]);
     assert!(run_in(&with_deps, &["check", &plugin, "--world", "."]).ok().contains("problems  0"));
     for (world, problem) in [("cut.wasm", "is no binary package"), (&plugin, "is a built component")] {
         let refused = run_in(&files, &["check", &plugin, "--world", world]);
