@@ -1,5 +1,6 @@
 //! Sends the requests of a transfer: follows redirects, repeats what a busy server refuses, and decides where secrets can go.
 
+use std::net::IpAddr;
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
@@ -136,9 +137,16 @@ fn is_exempt_from_proxy(host: &str) -> bool {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].into_iter().any(is_set) && {
         let exempt = ["NO_PROXY", "no_proxy"].into_iter().find(|name| is_set(name)).and_then(|name| std::env::var(name).ok());
-        let matcher = Matcher::builder().all("http://unused.invalid").no(exempt.unwrap_or_default()).build_lossy();
-        format!("http://{host}/").parse::<Uri>().is_ok_and(|uri| matcher.intercept(&uri).is_none())
+        is_listed(host, &exempt.unwrap_or_default())
     }
+}
+
+/// `*` only turns the proxy off for IP addresses. It does not let a password reach them unencrypted.
+fn is_listed(host: &str, no_proxy: &str) -> bool {
+    let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    let entries: Vec<_> = no_proxy.split(',').filter(|entry| !is_address || entry.trim() != "*").collect();
+    let matcher = Matcher::builder().all("http://unused.invalid").no(entries.join(",")).build_lossy();
+    format!("http://{host}/").parse::<Uri>().is_ok_and(|uri| matcher.intercept(&uri).is_none())
 }
 
 /// Where a response sends its client next.
@@ -159,4 +167,19 @@ pub(super) async fn read(mut response: Response, max: u64, mut report: impl FnMu
         report(size);
     }
     Ok(Some(bytes.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_listed;
+
+    #[test]
+    fn wildcard_allows_plain_http_to_no_address() {
+        for no_proxy in ["*", "example.com, * ,198.51.100.0/24"] {
+            assert!(is_listed("blobs.example", no_proxy));
+            assert!(!is_listed("192.0.2.1", no_proxy) && !is_listed("[2001:db8::1]", no_proxy), "{no_proxy}");
+        }
+        assert!(is_listed("192.0.2.1", "*,192.0.2.0/24") && is_listed("[2001:db8::1]", "2001:db8::1,*"));
+        assert!(!is_listed("blobs.example", "example.com"));
+    }
 }

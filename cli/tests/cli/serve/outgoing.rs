@@ -225,8 +225,10 @@ fn outgoing_requests_use_a_proxy_and_need_the_grant_of_their_target() {
     }
     assert_eq!(fetch(&serving, &format!("http/{}/", backend.plain), "trace: 1\r\n"), "ErrorCode::HttpRequestDenied");
 
-    let direct = Serving::of(backend.serving().env("ALL_PROXY", &proxy).env("NO_PROXY", "127.0.0.1"));
-    assert_eq!(fetch(&direct, &format!("http/{}/", backend.plain), ""), r#"HTTP/1.1 ["host"] 0"#);
+    for exempt in ["127.0.0.1", "*"] {
+        let direct = Serving::of(backend.serving().env("ALL_PROXY", &proxy).env("NO_PROXY", exempt));
+        assert_eq!(fetch(&direct, &format!("http/{}/", backend.plain), ""), r#"HTTP/1.1 ["host"] 0"#);
+    }
     let unsupported = Serving::of(backend.serving().env("ALL_PROXY", format!("socks5://{proxy}")));
     assert_eq!(fetch(&unsupported, &format!("http/{}/", backend.plain), ""), "ErrorCode::ConfigurationError");
 }
