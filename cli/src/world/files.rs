@@ -31,6 +31,8 @@ pub(crate) struct WitFiles {
     packages: Vec<Package>,
     /// These count only if another package uses them, and none has their name.
     spare: Vec<Package>,
+    /// The `.wasm` files in `deps` that are no packages. One of them may be a missing package that is damaged.
+    skipped: Vec<PathBuf>,
     unstable: bool,
 }
 
@@ -44,14 +46,13 @@ impl WorldOptions {
     /// If a file cannot be read or is no valid WIT, and if it is not clear which world is meant.
     pub(crate) fn read(&self, unstable: bool) -> Result<Option<(World, WitFiles)>, Failure> {
         let Some(path) = &self.world else { return Ok(None) };
-        let (packages, mut spare) = match read_binary(path)? {
-            Some(packages) => (packages, Vec::new()),
-            None => read_with_deps(path)?,
+        let mut files = match read_binary(path)? {
+            Some(packages) => WitFiles { packages, spare: Vec::new(), skipped: Vec::new(), unstable },
+            None => read_with_deps(path, unstable)?,
         };
         for own in wit::packages() {
-            spare.push(own.into_iter().map(|(path, text)| (path.into(), text.to_owned())).collect());
+            files.spare.push(own.into_iter().map(|(path, text)| (path.into(), text.to_owned())).collect());
         }
-        let mut files = WitFiles { packages, spare, unstable };
         let world = files.world(self.world_name.as_deref())?;
         Ok(Some((world, files)))
     }
@@ -96,7 +97,10 @@ impl WitFiles {
         let package = resolve.push_groups(main, groups).map_err(|why| {
             let remedy =
                 "If the package has several files, give --world their folder. Other packages belong in `deps` beside them";
-            Failure::usage(format!("the world cannot be read: {}\n{remedy}", resolve.render_error(&why.into())))
+            let mut lines = vec![format!("the world cannot be read: {}", resolve.render_error(&why.into())), remedy.to_owned()];
+            let note = |file: &PathBuf| format!("{} was skipped: it cannot be read as a binary package of WIT", file.display());
+            lines.extend(self.skipped.iter().map(note));
+            Failure::usage(lines.join("\n"))
         })?;
         let id = resolve.select_world(&[package], name).map_err(|_| {
             let package = &resolve.packages[package];
@@ -146,22 +150,25 @@ fn read_binary(path: &Path) -> Result<Option<Vec<Package>>, Failure> {
     [main].into_iter().chain(others.map(|(id, _)| id)).map(print).collect::<Result<_, _>>().map(Some)
 }
 
-/// A package in text with those in `deps` beside its files, and apart from them the binary packages there.
-fn read_with_deps(path: &Path) -> Result<(Vec<Package>, Vec<Package>), Failure> {
+/// A package in text with those in `deps` beside its files. The binary packages there are spare.
+fn read_with_deps(path: &Path, unstable: bool) -> Result<WitFiles, Failure> {
     let folder = if path.is_dir() { path } else { path.parent().unwrap_or(Path::new("")) };
     let (mut packages, deps) = (vec![read_package(path)?], folder.join("deps"));
-    let (mut whole, mut partial) = (Vec::new(), Vec::new());
+    let (mut whole, mut partial, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
     for entry in if deps.is_dir() { entries(&deps)? } else { Vec::new() } {
         if entry.is_dir() || is_wit(&entry) {
             packages.push(read_package(&entry)?);
         } else if entry.extension().is_some_and(|extension| extension == "wasm") {
             // The folder can also hold components that a build composes.
             let mut found = read_binary(&entry).ok().flatten().into_iter().flatten();
-            whole.extend(found.next());
+            match found.next() {
+                Some(main) => whole.push(main),
+                None => skipped.push(entry),
+            }
             partial.extend(found);
         }
     }
-    Ok((packages, [whole, partial].concat()))
+    Ok(WitFiles { packages, spare: [whole, partial].concat(), skipped, unstable })
 }
 
 /// A file, or the files of a folder.

@@ -97,6 +97,9 @@ fn world_can_be_a_binary_package() {
     let with_deps =
         folder(&[("mall.wit", text), ("deps/shop.wasm", &binary), ("deps/again.wasm", &binary), ("deps/x.wasm", b"\0asm")]);
     assert!(run_in(&with_deps, &["check", &plugin, "--world", "."]).ok().contains("problems  0"));
+    let damaged = folder(&[("mall.wit", text), ("deps/shop.wasm", &binary[..binary.len() / 2])]);
+    let refused = run_in(&damaged, &["check", &plugin, "--world", "."]);
+    assert!(refused.status != 0 && refused.stderr.contains("shop.wasm was skipped"), "{refused:?}");
     for (world, problem) in [("cut.wasm", "is no binary package"), (&plugin, "is a built component")] {
         let refused = run_in(&files, &["check", &plugin, "--world", world]);
         assert!(refused.status != 0 && refused.stderr.contains(problem), "{refused:?}");
