@@ -56,6 +56,10 @@ pub struct GuestLimiter {
     ending: TaskTracker,
 }
 
+// Platforms use a limiter inside `catch_unwind`. It keeps no state of a call: that is in the store, which a panic drops.
+impl std::panic::UnwindSafe for GuestLimiter {}
+impl std::panic::RefUnwindSafe for GuestLimiter {}
+
 impl GuestLimiter {
     /// A limiter for the stores of this engine. One is enough for all of them. It advances the engine's epochs while guests run, so nobody else
     /// needs to.
