@@ -30,7 +30,7 @@ mod notifications;
 mod open;
 #[cfg(feature = "redis")]
 pub mod redis;
-mod renewal_thread;
+pub(crate) mod renewal_thread;
 mod replicas;
 pub(crate) mod sending;
 mod token;

@@ -16,6 +16,11 @@ pub(super) fn runtime() -> Option<&'static Handle> {
     RUNTIME.get_or_init(|| start().inspect_err(warn).ok()).as_ref()
 }
 
+/// Whether the caller runs on that runtime. This does not start the thread.
+pub(crate) fn is_current() -> bool {
+    matches!((RUNTIME.get(), Handle::try_current()), (Some(Some(renewals)), Ok(current)) if renewals.id() == current.id())
+}
+
 fn start() -> io::Result<Handle> {
     let (report, started) = mpsc::channel();
     // The runtime is built on the thread, because dropping it after a failure would panic in the caller's task.

@@ -1,7 +1,7 @@
 //! Renews leases while their guards live, and confirms locks that were granted by a handoff, many in one request.
 //!
 //! One task serves all locks of a store, on the runtime that the store chooses. It starts with the first guard that needs it, and
-//! ends when there is none left. If its runtime ends before, it continues on that of another guard. A request that hangs delays
+//! ends soon after the last one. If its runtime ends before, it continues on that of another guard. A request that hangs delays
 //! only the guards in it: those on other servers, and those that become due meanwhile, get a request of their own.
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::lock::quorum::RenewalWaiter;
 use crate::lock::{Shared, metrics};
 use crate::spans::{self, step_span};
-use crate::store::{LeaseStatus, Route, Store};
+use crate::store::{LeaseStatus, Route, Store, renewal_thread};
 use crate::util::migrating_task::{self, MigratingTask};
 use crate::util::schedule::{Schedule, ScheduleEntry};
 
@@ -45,7 +45,7 @@ struct State {
 /// The longest delay of a renewal, to send it together with others. It is a sixtieth of the lease if that is less.
 const SLACK: Duration = Duration::from_millis(50);
 
-/// How long the task runs on without guards. Starting it for each guard would slow them down.
+/// How long the task runs on without guards, at most. Starting it for each guard would slow them down.
 const IDLE: Duration = Duration::from_secs(10);
 
 impl Watchdog {
@@ -81,8 +81,11 @@ impl Watchdog {
         let mut state = self.state();
         match state.schedule.first_due() {
             None if !busy => {
-                state.task = None;
-                None
+                // A short hold can end before the thread has woken. If the task ended too, each guard would wake the thread again.
+                // The task does not wait like this on a holder's runtime, which may stand still while other holders need it.
+                let planned = state.task.filter(|until| *until > now && renewal_thread::is_current());
+                state.task = planned.map(|until| until.min(now + IDLE));
+                state.task.map(Err)
             }
             Some(first) if first <= now => Some(Ok(state.schedule.take_due(now))),
             first => {
@@ -236,6 +239,29 @@ async fn record_answer(
         Err(error) => {
             metrics::renewed(None);
             held.renewal_failed(&error, sent);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::memory::MemoryStore;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn task_that_wakes_after_the_release_waits_only_on_the_renewal_thread() {
+        let (watchdog, now) = (Watchdog::default(), Instant::now());
+        let released = |due| watchdog.state().task = Some(now + due);
+        let sleeps_until = |at| watchdog.next(now + at, false).and_then(Result::err).map(|until| until - now);
+        released(IDLE);
+        assert_eq!(sleeps_until(Duration::ZERO), None);
+
+        let renewals = MemoryStore::new().renewal_runtime(&Handle::current());
+        let _there = renewals.enter();
+        for (due, end) in [(IDLE / 3, IDLE / 3), (IDLE * 3, IDLE)] {
+            released(due);
+            assert_eq!([Duration::ZERO, end / 2, end].map(sleeps_until), [Some(end), Some(end), None]);
+            assert_eq!(watchdog.state().task, None);
         }
     }
 }

@@ -93,7 +93,7 @@ impl CredentialsSource {
         state.query = Some((answer.clone(), Instant::now()));
         drop(state);
         let (query, runtime) = (Query { source: Arc::clone(self), answer }, Handle::current());
-        if renewal_thread::runtime().is_some_and(|renewals| renewals.id() == runtime.id()) {
+        if renewal_thread::is_current() {
             // The program's function may block.
             tokio::task::spawn_blocking(move || runtime.block_on(query.run()));
         } else {
