@@ -32,7 +32,7 @@ const ALL_QUEUES: usize = 16 * QUEUE;
 /// The system is read again when this part of the budget has been drawn since the last reading. That is well within the reserve.
 const STEP: u64 = 32;
 
-/// How long a reading is recent enough for a load or a refusal.
+/// How long a reading is recent enough for a load, a refusal or a waiter.
 const RECENT: Duration = Duration::from_secs(1);
 
 /// How often one owner of idle instances is asked to give way. An instance that is still starting ends a little later.
@@ -127,8 +127,8 @@ impl ProcessBudget {
         if let Some((mut answer, served)) = self.enqueue(purpose, need) {
             loop {
                 let before = served.load(Relaxed);
-                match tokio::time::timeout_at(end(), &mut answer).await {
-                    Ok(Ok(share)) => return Ok(share),
+                match tokio::time::timeout_at(end(), Box::pin(self.read_until(&mut answer))).await {
+                    Ok(Some(share)) => return Ok(share),
                     Err(_) if purpose.is_inner() && served.load(Relaxed) > before && end() > tokio::time::Instant::now() => {}
                     _ => break,
                 }
@@ -136,6 +136,20 @@ impl ProcessBudget {
         }
         metrics::count_refusal();
         Err(why)
+    }
+
+    /// Keeps the reading recent until a waiter has its answer. A reading counts an instance that begins and ends meanwhile as the
+    /// service's own use. If all running calls then wait for inner ones, nothing else would correct it.
+    async fn read_until(&'static self, answer: &mut oneshot::Receiver<Share>) -> Option<Share> {
+        loop {
+            if let Ok(share) = tokio::time::timeout(RECENT, &mut *answer).await {
+                return share.ok();
+            }
+            let state = lock(&self.state);
+            if state.read_at.elapsed() > RECENT {
+                self.read_again(state);
+            }
+        }
     }
 
     /// Reports all its gauges.
@@ -345,6 +359,16 @@ mod tests {
         assert_eq!(join_all((0..20).map(call)).await, [None; 20]);
         running.pop();
         assert_eq!(join_all((0..20).map(call)).await, [Some(()); 20]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn budget_corrects_a_wrong_reading_while_a_call_waits() {
+        let (budget, end) = (budget(), tokio::time::Instant::now() + RECENT * 5);
+        lock(&budget.state).ledger.capacity = Amount::default();
+        let mut call = Box::pin(budget.wait(CALL, INSTANCE, move || end));
+        assert!(poll!(&mut call).is_pending());
+        lock(&budget.state).read_at -= RECENT * 2;
+        assert!(call.await.is_ok());
     }
 
     #[test]
