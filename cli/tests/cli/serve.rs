@@ -89,9 +89,16 @@ fn serve_with_notes(args: &[&str]) -> (Child, String, JoinHandle<Vec<String>>) {
 fn listening(command: &mut Command) -> (Child, String, JoinHandle<Vec<String>>) {
     let mut child = command.spawn().unwrap();
     let mut notes = BufReader::new(child.stderr.take().unwrap()).lines();
-    let address = notes.find_map(|line| line.unwrap().strip_prefix("bellwether: listening on http://").map(str::to_owned));
-    let address = address.expect("it listens");
-    (child, address, std::thread::spawn(move || notes.map(Result::unwrap).collect()))
+    // Other threads can print before the address, as when the first export of spans fails.
+    let mut early_notes = Vec::new();
+    let address = loop {
+        let line = notes.next().expect("it listens").unwrap();
+        match line.strip_prefix("bellwether: listening on http://") {
+            Some(address) => break address.to_owned(),
+            None => early_notes.push(line),
+        }
+    };
+    (child, address, std::thread::spawn(move || early_notes.into_iter().chain(notes.map(Result::unwrap)).collect()))
 }
 
 /// The response to a request on a connection of its own.
