@@ -81,7 +81,7 @@ fn serve(args: &[&str]) -> (Child, String) {
     (child, address)
 }
 
-/// The same, and the further lines of its standard error.
+/// The same, and the other lines of its standard error.
 fn serve_with_notes(args: &[&str]) -> (Child, String, JoinHandle<Vec<String>>) {
     listening(&mut bellwether(&[&["serve", "--listen", "127.0.0.1:0"], args].concat()))
 }
