@@ -34,7 +34,7 @@ const SERVERS: [Server; 3] = [
 const PROGRAM: [&str; 2] = ["--test", "all"];
 
 /// The modules of it that run on the oldest and the newest version in `release-check`.
-const ALWAYS: [&str; 3] = ["store_suite::", "lock_scripts::", "lock_redis::"];
+const ALWAYS: [&str; 4] = ["store_suite::", "lock_scripts::", "lock_redis::", "rights::"];
 
 /// The modules that run on all versions with `--servers`.
 const ALL: [&str; 8] = [
@@ -61,7 +61,7 @@ pub(crate) fn test_all(steps: &Steps, name: Option<&str>) -> Result<()> {
     all(SERVERS.iter().map(|server| server.job(steps, &exactly)?.run(steps)))
 }
 
-/// The tests of stores and locks on the oldest and the newest version, if they can be installed.
+/// The tests of stores, locks and the ACL rule on the oldest and the newest version, if they can be installed.
 pub(crate) fn oldest_and_newest(steps: &Steps) -> Result<Vec<Job>> {
     if conda::installer(steps).is_none() {
         steps.skip("tests on other servers", conda::NO_INSTALLER);

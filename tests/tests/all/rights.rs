@@ -17,7 +17,7 @@ const DOCUMENT: &str = include_str!("../../../docs/operating.md");
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Permissions for commands that servers before 7.0 do not have.
-const SHARDED: [&str; 4] = ["+pubsub|shardnumsub", "+spublish", "+ssubscribe", "+sunsubscribe"];
+const SHARDED: [&str; 3] = ["+spublish", "+ssubscribe", "+sunsubscribe"];
 
 /// Returns the ACL rule for this server, with a password.
 fn rule(server: &Server) -> Vec<String> {
@@ -25,6 +25,8 @@ fn rule(server: &Server) -> Vec<String> {
     let (_, rest) = DOCUMENT.split_once("ACL SETUSER").unwrap();
     let (rule, _) = rest.split_once("```").unwrap();
     let words = rule.split_whitespace().filter(|word| has_sharded || !SHARDED.contains(word));
+    // Before 7.0, `-@dangerous` takes away all of `CLIENT`.
+    let words = words.chain((!has_sharded).then_some("+client|setinfo"));
     ["ACL", "SETUSER"].into_iter().chain(words).map(|word| word.replace("PASSWORD", "secret")).collect()
 }
 
