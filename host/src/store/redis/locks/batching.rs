@@ -73,6 +73,8 @@ impl Batching {
     /// Adds a request to the open batch, or drops it.
     fn add(self: &Arc<Self>, request: BatchedRequest, runtime: &Handle, now: Instant) {
         let mut open = self.open();
+        // Its runtime may idle, and would keep all others from sending batches.
+        open.take_if(|batch| batch.runtime != runtime.id() && batch.opened + UNSENT <= now);
         let is_new = open.is_none();
         let batch = open.get_or_insert_with(|| OpenBatch {
             runtime: runtime.id(),
@@ -88,7 +90,7 @@ impl Batching {
         // A runtime that has shut down drops the task at once, and that locks the mutex.
         drop(open);
         if is_new {
-            runtime.spawn(BatchTask { batching: Arc::clone(self), has_taken: false }.run());
+            runtime.spawn(BatchTask { batching: Arc::clone(self), runtime: runtime.id(), has_taken: false }.run());
         }
     }
 
@@ -163,15 +165,21 @@ impl Drop for UnderWay<'_> {
 /// Sends the open batch. If its runtime ends before, the callers send their requests alone.
 struct BatchTask {
     batching: Arc<Batching>,
+    runtime: runtime::Id,
     has_taken: bool,
 }
 
 impl BatchTask {
+    /// A task that is late can find the batch of another runtime, whose callers must not depend on this one.
+    fn take(&self) -> Option<OpenBatch> {
+        self.batching.open().take_if(|batch| batch.runtime == self.runtime)
+    }
+
     async fn run(mut self) {
         // A new task may run before the other callers that are ready.
         yield_now().await;
         self.has_taken = true;
-        let Some(OpenBatch { acquires, releases, .. }) = self.batching.open().take() else { return };
+        let Some(OpenBatch { acquires, releases, .. }) = self.take() else { return };
         // A request without a companion is dropped, and sent alone.
         let batches = chunks(releases).chain(chunks(acquires)).filter(|requests| requests.len() > 1);
         let executor = &self.batching.executor;
@@ -192,8 +200,7 @@ impl BatchTask {
 impl Drop for BatchTask {
     fn drop(&mut self) {
         if !self.has_taken {
-            let unsent = self.batching.open().take();
-            drop(unsent);
+            drop(self.take());
         }
     }
 }
