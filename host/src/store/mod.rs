@@ -23,6 +23,7 @@ use crate::error::Error;
 pub mod address;
 pub mod browse;
 mod entries;
+pub(crate) mod home;
 mod inspect;
 mod locks;
 pub mod memory;

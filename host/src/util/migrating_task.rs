@@ -13,6 +13,11 @@ pub(crate) trait MigratingTask: Clone + Send + 'static {
     /// The runtime of another client that relies on the work, except for `ended` ones. If there is none, the implementation has to remember
     /// that the task has stopped, so that the next client starts it again.
     fn another(&self, ended: &[Id]) -> Option<Handle>;
+
+    /// Gives the work to a runtime. If the work is dropped, that runtime counts as ended.
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
+        runtime.spawn(work);
+    }
 }
 
 /// The states of a start. Spawning: the task is being given to a runtime, which drops it at once if the runtime has ended. Spawned: that is
@@ -32,12 +37,13 @@ fn start_on<T: MigratingTask>(task: &T, mut runtime: Option<Handle>, mut ended: 
         let state = Arc::new(AtomicU8::new(SPAWNING));
         let restart = RestartOnDrop { task: Some(task.clone()), on: on.id(), state: Arc::clone(&state) };
         let running = task.clone().run();
-        on.spawn(async move {
+        let work = async move {
             // Dropped after the work.
             let mut restart = restart;
             running.await;
             restart.task = None;
-        });
+        };
+        task.spawn(work, &on);
         if state.compare_exchange(SPAWNING, SPAWNED, Ordering::AcqRel, Ordering::Acquire).is_ok() {
             return;
         }

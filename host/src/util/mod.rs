@@ -9,7 +9,6 @@ pub(crate) mod migrating_task;
 pub(crate) mod schedule;
 #[cfg(feature = "component")]
 pub(crate) mod weak_map;
-#[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
 pub(crate) mod weak_set;
 
 /// Ignores poisoning: no code of the library can panic while it leaves a change half-done under a lock.

@@ -26,6 +26,7 @@ use super::context::CallContext;
 use super::scheduler::{self, GuestQueue, HOLDS_LOCKS, Treatment};
 use crate::account::{Account, machine_cores, short_pauses};
 use crate::engine::check_for_thread;
+use crate::store::home::GUEST_THREADS;
 use crate::system::priority;
 use crate::system::processor::thread_time;
 use crate::util::lock;
@@ -49,7 +50,9 @@ fn threads() -> Option<&'static Runtime> {
         let mut tried = TRIED.lock().unwrap_or_else(PoisonError::into_inner);
         if THREADS.get().is_none() && tried.is_none_or(|tried| tried.elapsed() > PERIOD) {
             *tried = Some(Instant::now());
-            let _ = THREADS.set(start_threads()?);
+            let started = start_threads()?;
+            let _ = GUEST_THREADS.set(started.handle().id());
+            let _ = THREADS.set(started);
         }
         THREADS.get()
     })

@@ -83,10 +83,9 @@ impl ServerClock {
         if self.0.asking.load(Ordering::Relaxed) {
             return;
         }
-        let Ok(runtime) = Handle::try_current() else { return };
-        if !self.0.asking.swap(true, Ordering::AcqRel) {
+        if Handle::try_current().is_ok() && !self.0.asking.swap(true, Ordering::AcqRel) {
             let asking = ClockQuery(self.clone());
-            runtime.spawn(async move { asking.0.ask().await });
+            self.0.topology.path().spawn_for_all(self.0.topology.home(), async move { asking.0.ask().await });
         }
     }
 
@@ -110,7 +109,7 @@ impl ServerClock {
     }
 }
 
-/// A query in progress. It ends with its runtime; then others may ask.
+/// A query in progress. It ends if its home moves or ends; then others may ask.
 struct ClockQuery(ServerClock);
 
 impl Drop for ClockQuery {

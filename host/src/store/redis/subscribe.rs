@@ -2,8 +2,7 @@
 //! connection.
 //!
 //! Each watched channel has a task. It subscribes, subscribes again when the connection is lost or the channel moves to another
-//! node, and ends when nobody watches any longer. It runs in the runtime of one watcher and moves to another watcher's runtime when
-//! that ends.
+//! node, and ends when nobody watches any longer. It runs in the store's home, and moves with that.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -62,11 +61,7 @@ struct Topic {
     retry_now: Notify,
 }
 
-/// A watcher, and the runtime where it began to watch.
-struct Listener {
-    notifications: mpsc::UnboundedSender<WatchEvent>,
-    runtime: Handle,
-}
+type Listener = mpsc::UnboundedSender<WatchEvent>;
 
 #[derive(Clone)]
 enum State {
@@ -109,7 +104,7 @@ impl Subscriptions {
     }
 
     fn topic(&self, channel: &str) -> (Arc<Topic>, mpsc::UnboundedReceiver<WatchEvent>) {
-        let runtime = Handle::current();
+        let runtime = self.0.topology.home().runtime();
         let mut starts = false;
         let (topic, notifications) = {
             let mut topics = self.0.topics();
@@ -118,7 +113,7 @@ impl Subscriptions {
                 Arc::new(Topic::new(channel))
             });
             topic.watches.send_modify(|watches| *watches += 1);
-            (topic.clone(), topic.listen(runtime.clone()))
+            (topic.clone(), topic.listen())
         };
         if starts {
             migrating_task::start(&SubscriptionTask { subscriptions: self.clone(), topic: topic.clone() }, runtime);
@@ -219,12 +214,12 @@ impl Topic {
         Self { channel: channel.to_owned(), watches, state, listeners, was_subscribed, retry_now }
     }
 
-    fn listen(&self, runtime: Handle) -> mpsc::UnboundedReceiver<WatchEvent> {
+    fn listen(&self) -> mpsc::UnboundedReceiver<WatchEvent> {
         let (notifications, heard) = mpsc::unbounded_channel();
         let mut listeners = self.listeners();
         // A channel can be watched for weeks without a message.
-        listeners.retain(|listener| !listener.notifications.is_closed());
-        listeners.push(Listener { notifications, runtime });
+        listeners.retain(|listener| !listener.is_closed());
+        listeners.push(notifications);
         heard
     }
 
@@ -241,7 +236,7 @@ impl Topic {
 
     /// Notifies all watchers, and drops those that have gone.
     fn notify(&self, event: &WatchEvent) {
-        self.listeners().retain(|listener| listener.notifications.send(event.clone()).is_ok());
+        self.listeners().retain(|listener| listener.send(event.clone()).is_ok());
     }
 
     /// Returns when nobody has watched for a while.
@@ -282,17 +277,19 @@ impl MigratingTask for SubscriptionTask {
         keep_subscribed(self.subscriptions, self.topic)
     }
 
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
+        self.subscriptions.0.topology.home().spawn_on(work, runtime);
+    }
+
     fn another(&self, ended: &[Id]) -> Option<Handle> {
         // Locked throughout, so that no new watcher finds a channel that has lost its task.
         let mut topics = self.subscriptions.0.topics();
-        let mut listeners = self.topic.listeners();
-        let goes_on = |listener: &&Listener| !listener.notifications.is_closed() && !ended.contains(&listener.runtime.id());
-        let another = listeners.iter().find(goes_on).map(|listener| listener.runtime.clone());
+        let another = self.subscriptions.0.topology.home().present().filter(|home| !ended.contains(&home.id()));
         if another.is_none() {
             topics.remove(&self.topic.channel);
             self.topic.state.send_replace(State::Failed(RequestError::Unreachable("the runtime that listened has ended".into())));
             // A watch may be used in another runtime than the one where it began. This ends it.
-            listeners.clear();
+            self.topic.listeners().clear();
         }
         another
     }

@@ -98,10 +98,10 @@ async fn copy_lasts_no_longer_than_its_entry_or_its_age() {
 #[test]
 fn write_through_any_handle_of_the_same_caches_is_read_at_once() {
     let server = Server::start().unwrap();
-    // Only the runtime `listening` receives invalidation messages, and it runs only inside `block_on`.
-    let listening = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let proxy = bellwether_tests::Proxy::start(server.port()).unwrap();
     let working = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let store = working.block_on(StoreBuilder::new(server.url()).open()).unwrap();
+    let url = format!("redis://127.0.0.1:{}", proxy.port());
+    let store = working.block_on(StoreBuilder::new(url).response_timeout(PATIENCE).open()).unwrap();
     let limits = NearLimits { age: OLD, ..NearLimits::default() };
     let caches = Caches::new(store).with_near_limits(limits);
     let open = |caches: &Caches, near, serializer: &str| {
@@ -111,7 +111,15 @@ fn write_through_any_handle_of_the_same_caches_is_read_at_once() {
     let far = open(&caches, false, "cbor");
     let others = [&far, &open(&caches, true, "json"), &open(&caches.with_prefix(Prefix::default()), false, "json")];
     working.block_on(far.set("a", &0, None)).unwrap();
-    let copied = || listening.block_on(wait_for_copy(&here, "a", &[&server]));
+    let copy = || working.block_on(wait_for_copy(&here, "a", &[&server]));
+    copy();
+    // No invalidation message arrives, so only the write itself can end the copy.
+    proxy.silence("TRACKING").unwrap();
+    let copied = || {
+        copy();
+        // The second near cache may have opened another connection.
+        _ = proxy.silence("TRACKING");
+    };
     let read = || working.block_on(read(&here, "a"));
     for (value, other) in (1..).zip(others) {
         copied();

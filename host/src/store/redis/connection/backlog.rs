@@ -20,6 +20,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::unconstrained;
 use tokio::time::sleep;
 
+use crate::store::home::Home;
+
 /// How many requests of a lane are on their way at most.
 const TURNS: u32 = 1024;
 
@@ -42,7 +44,7 @@ pub(crate) enum Lane {
 
 /// The turns of one lane, and the callers that wait for one.
 #[derive(Debug)]
-pub(crate) struct Backlog(Arc<Shared>);
+pub(crate) struct Backlog(Arc<Shared>, Home);
 
 #[derive(Debug)]
 struct Shared {
@@ -84,14 +86,12 @@ struct Waiter<'a>(&'a Shared);
 /// reading replies.
 struct Watchdog(Option<Arc<Shared>>);
 
-impl Default for Backlog {
-    fn default() -> Self {
-        let (waiters, moves, is_watched, round) = Default::default();
-        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched, round }))
-    }
-}
-
 impl Backlog {
+    pub(crate) fn new(home: Home) -> Self {
+        let (waiters, moves, is_watched, round) = Default::default();
+        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched, round }), home)
+    }
+
     /// A turn for this many requests, if one is free.
     pub(crate) fn free_turn(&self, requests: usize) -> Option<Turn<'_>> {
         Some(self.0.begin(self.0.turns().try_acquire_many_owned(turns_of(requests)).ok()?))
@@ -108,12 +108,13 @@ impl Backlog {
 
     /// Waits for a turn.
     pub(crate) async fn turn(&self, requests: usize, barrier: impl Barrier) -> Turn<'_> {
+        self.1.enter();
         let _waiter = Waiter::join(&self.0);
         loop {
             // In this order, so that a watchdog which ends in between wakes this caller.
             let turns = self.0.turns();
             if !self.0.is_watched.swap(true, SeqCst) {
-                tokio::spawn(Watchdog(Some(Arc::clone(&self.0))).run(barrier.clone()));
+                self.1.spawn_on(Watchdog(Some(Arc::clone(&self.0))).run(barrier.clone()), &self.1.runtime());
             }
             let permit = unconstrained(turns.acquire_many_owned(turns_of(requests))).await;
             self.0.moves.fetch_add(1, Relaxed);
@@ -225,7 +226,7 @@ impl Watchdog {
 }
 
 impl Drop for Watchdog {
-    /// The turns have stalled, or its runtime has ended. A waiter that has to wait again starts another one.
+    /// The turns have stalled, or its home has moved or ended. A waiter that has to wait again starts another one.
     fn drop(&mut self) {
         if let Some(backlog) = &self.0 {
             backlog.is_watched.store(false, SeqCst);
@@ -250,7 +251,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn backlog_keeps_its_bound_while_the_server_owes_replies() {
-        let (backlog, began, takes) = (Backlog::default(), Instant::now(), 100 * STALL);
+        let (backlog, began, takes) = (Backlog::new(Home::default()), Instant::now(), 100 * STALL);
         let call = async |_| {
             let _turn = backlog.turn(usize::MAX, move || sleep(takes).boxed()).await;
             sleep(takes).await;
@@ -261,7 +262,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn backlog_does_not_wait_for_callers_that_are_not_polled() {
-        let (backlog, began) = (Backlog::default(), Instant::now());
+        let (backlog, began) = (Backlog::new(Home::default()), Instant::now());
         let mut paused = Box::pin(join_all((0..100 * CALLS).map(|_| backlog.turn(usize::MAX, answered))));
         assert!(tokio::task::unconstrained(paused.as_mut()).now_or_never().is_none());
         // Callers keep coming and giving up.
@@ -274,7 +275,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn backlog_does_not_slow_callers_while_a_paused_one_has_most_turns() {
-        let (backlog, began, takes) = (Backlog::default(), Instant::now(), STALL / 10);
+        let (backlog, began, takes) = (Backlog::new(Home::default()), Instant::now(), STALL / 10);
         let _paused: Vec<_> = (1..TURNS).map(|_| backlog.free_turn(1)).collect();
         let call = async |_| {
             for _ in 0..100 {

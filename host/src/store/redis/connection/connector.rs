@@ -3,8 +3,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::select_ok;
@@ -26,9 +26,11 @@ use super::{ClosedFlag, PushHandler};
 use crate::error::{Error, Invalid};
 use crate::store::StoreBuilder;
 use crate::store::address::{Encryption, Endpoint, Login, RedisAddress, Security, Topology, Verify};
+use crate::store::home::Home;
 use crate::store::redis::sentinel::discovery::{NamedPrimary, discover_primary};
 use crate::store::redis::sentinel::reply::PrimaryInfo;
 use crate::telemetry::fallback::Fallback;
+use crate::util::lock;
 
 /// Part of the error for a wrong service name. Waiting for the store does not help then.
 pub(in crate::store::redis) const UNKNOWN_SERVICE: &str = "knows no service";
@@ -53,6 +55,7 @@ pub(crate) struct Dialed {
     pub(super) endpoint: Endpoint,
     pub(super) identity: Identity,
     pub(super) closed: Arc<ClosedFlag>,
+    pub(super) home: Home,
 }
 
 /// What one connection is opened for.
@@ -123,6 +126,7 @@ pub(crate) struct Access {
     timeout: Duration,
     /// After this time without a reply, no caller waits for it any longer.
     stall_timeout: Duration,
+    home: Home,
 }
 
 impl Connector {
@@ -137,6 +141,7 @@ impl Connector {
         if sockets && address.tls.is_some() {
             return Err(unusable("is a Unix socket, which does not support TLS: leave TLS out".into()));
         }
+        let home = Home::default();
         let access = |authenticator: Authenticator, encryption: Option<&Encryption>, database| {
             authenticator.check()?;
             let tls = encryption.map(TlsConnector::new).transpose().map_err(unusable)?;
@@ -145,7 +150,7 @@ impl Connector {
                     "every certificate is accepted (verify=none), so an attacker on the network can read and change everything";
                 tracing::warn!(store = %address, "{risk}");
             }
-            Ok::<_, Error>(Arc::new(Access { authenticator, tls, sockets, database, timeout, stall_timeout }))
+            Ok::<_, Error>(Arc::new(Access { authenticator, tls, sockets, database, timeout, stall_timeout, home: home.clone() }))
         };
         let authenticator = Authenticator::new(&address.login, builder.user.as_deref(), builder.credentials.as_ref());
         let servers = access(authenticator, security.servers.as_ref(), address.database)?;
@@ -164,6 +169,11 @@ impl Connector {
             (_, None) => return Err(unusable("names no host".into())),
         };
         Ok(Self { target, expected: Expected::Server, pinned: None, access: servers })
+    }
+
+    /// Where the tasks of its store run.
+    pub(crate) fn home(&self) -> &Home {
+        &self.access.home
     }
 
     /// A connector that accepts only nodes of the cluster with these members.
@@ -452,18 +462,16 @@ impl Access {
         let (socket, stream) = Socket::new(stream);
         match MultiplexedConnection::new_with_config(&settings, stream, config).await {
             Ok((connection, driver)) => {
-                let (watched, stall_timeout) = (socket.clone(), self.stall_timeout);
-                tokio::spawn(async move {
-                    // The driver ends when all handles of the connection are dropped and all replies have arrived. The replies of a
-                    // server that hangs never arrive.
-                    tokio::select! {
-                        biased;
-                        () = watched.drive(driver) => {}
-                        () = watched.ended(stall_timeout) => {}
-                    }
-                });
+                self.start_driver(driver, socket.clone(), closed.clone(), lifetime.is_some());
                 closed.socket.get_or_init(|| socket.clone());
-                Ok(Dialed { connection, socket, endpoint: endpoint.clone(), identity: Identity::default(), closed })
+                Ok(Dialed {
+                    connection,
+                    socket,
+                    endpoint: endpoint.clone(),
+                    identity: Identity::default(),
+                    closed,
+                    home: self.home.clone(),
+                })
             }
             Err(error) => Err(match (&self.tls, socket.tls_failure()) {
                 (Some(tls), Some(why)) => tls.explain(endpoint, why),
@@ -478,10 +486,34 @@ impl Access {
             }),
         }
     }
+
+    /// The driver and its socket move with the home, so that requests under way are answered, and all stay in their order.
+    fn start_driver(
+        &self,
+        driver: impl Future<Output = ()> + Send + 'static,
+        socket: Arc<Socket>,
+        closed: Arc<ClosedFlag>,
+        login_expires: bool,
+    ) {
+        let (driver, stall_timeout, ended) = (Arc::new(Mutex::new(driver.boxed())), self.stall_timeout, closed.clone());
+        let drive = move || async move {
+            // The crate `redis` renews a login on a task that stays behind.
+            if socket.move_here() && login_expires {
+                closed.close();
+            }
+            // The driver ends when all handles of the connection are dropped and all replies have arrived. The replies of a server
+            // that hangs never arrive.
+            tokio::select! {
+                biased;
+                () = socket.drive(std::future::poll_fn(|context| lock(&driver).poll_unpin(context))) => {}
+                () = socket.ended(stall_timeout) => {}
+            }
+        };
+        self.home.keep_or(drive, move || ended.close());
+    }
 }
 
-/// Receives the push messages of a connection. It is dropped with the driver, which ends with the runtime where the connection was
-/// opened.
+/// Receives the push messages of a connection. It is dropped with the driver.
 struct Pushes {
     closed: Arc<ClosedFlag>,
     handler: Option<PushHandler>,

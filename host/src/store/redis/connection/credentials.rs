@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::store::address::{Credentials, CredentialsProvider, Source, decode_password, read_password};
-use crate::store::renewal_thread;
+use crate::store::{home, renewal_thread};
 
 /// After this time a query may be stuck, and the next login starts another one beside it.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
@@ -32,6 +32,8 @@ pub(super) struct CredentialsSource {
 struct State {
     /// The newest query, and when it began.
     query: Option<(watch::Sender<Option<Answer>>, Instant)>,
+    /// Whether the shared thread of the stores has begun that query.
+    is_query_shared: bool,
     /// The last credentials, and when they came.
     last: Option<(Credentials, Instant)>,
 }
@@ -82,8 +84,11 @@ impl CredentialsSource {
     }
 
     fn query(self: &Arc<Self>) -> watch::Receiver<Option<Answer>> {
-        let mut state = self.state();
+        let (mut state, runtime) = (self.state(), Handle::current());
+        let is_shared = home::is_shared_thread(runtime.id());
+        // A query from before the store has moved may be on a runtime that idles.
         if let Some((query, began)) = &state.query
+            && (state.is_query_shared || !is_shared)
             && query.borrow().is_none()
             && began.elapsed() < ASK_AGAIN
         {
@@ -91,9 +96,10 @@ impl CredentialsSource {
         }
         let (answer, receiver) = watch::channel(None);
         state.query = Some((answer.clone(), Instant::now()));
+        state.is_query_shared = is_shared;
         drop(state);
-        let (query, runtime) = (Query { source: Arc::clone(self), answer }, Handle::current());
-        if renewal_thread::is_current() {
+        let query = Query { source: Arc::clone(self), answer };
+        if is_shared || renewal_thread::is_current() {
             // The program's function may block.
             tokio::task::spawn_blocking(move || runtime.block_on(query.run()));
         } else {

@@ -1,6 +1,7 @@
 //! Time limits that count the time of the server, and not the time in which this process was late itself.
 
 use std::pin::{Pin, pin};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::Path;
+use crate::store::home;
+use crate::util::lock;
 
 /// How long after its time a timer can fire without a sign that this process is short of processor time.
 const LATE: Duration = Duration::from_millis(10);
@@ -26,7 +28,7 @@ const MAX_EXCUSED: Duration = Duration::from_secs(30);
 /// of its callers are on time.
 #[derive(Default)]
 pub(super) struct BackgroundTask {
-    runtime: Option<Id>,
+    runtime: Mutex<Option<Id>>,
     turns: AtomicU64,
     wanted: Notify,
 }
@@ -42,7 +44,13 @@ impl BackgroundTask {
     /// For a task on this runtime, or else on the current one.
     pub(super) fn on(runtime: Option<&Handle>) -> Self {
         let runtime = runtime.map(Handle::id).or_else(|| Some(Handle::try_current().ok()?.id()));
-        Self { runtime, ..Self::default() }
+        Self { runtime: Mutex::new(runtime), ..Self::default() }
+    }
+
+    /// Records that the task runs on the current runtime, and returns whether that is a new one.
+    pub(super) fn move_here(&self) -> bool {
+        let here = Handle::try_current().ok().map(|here| here.id());
+        std::mem::replace(&mut *lock(&self.runtime), here) != here
     }
 
     /// Does the work of the task, and counts its turns.
@@ -76,8 +84,7 @@ impl BackgroundTask {
 
     /// Whether its runtime is known to run. That of another caller may never run again.
     pub(super) fn will_run(&self) -> bool {
-        let is_its = |runtime: &Handle| Some(runtime.id()) == self.runtime;
-        Handle::try_current().is_ok_and(|own| is_its(&own)) || Path::Renewals.runtime().is_some_and(is_its)
+        lock(&self.runtime).is_some_and(|its| home::is_lasting(its) || Handle::try_current().is_ok_and(|own| own.id() == its))
     }
 
     /// As [`in_time`], for work that needs turns of this task.

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, PushInfo, RedisResult, Value};
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -21,6 +20,7 @@ use super::request_error::RequestError;
 use super::socket::Socket;
 use crate::clock::millis;
 use crate::store::address::Endpoint;
+use crate::store::home::Home;
 
 /// How long a connection may be idle, in ms, before it is checked: firewalls and load balancers forget idle connections after some
 /// minutes without notice.
@@ -40,7 +40,7 @@ pub(crate) struct OpenConnection {
     endpoint: Endpoint,
     identity: Identity,
     number: u64,
-    runtime: Option<Handle>,
+    home: Home,
     closed: Arc<ClosedFlag>,
     timeout: Duration,
     opened: Instant,
@@ -114,7 +114,7 @@ struct Wait<'a> {
 impl OpenConnection {
     /// A reply may take `timeout`.
     pub(crate) fn new(dialed: Dialed, number: u64, timeout: Duration) -> Arc<Self> {
-        let Dialed { connection, socket, endpoint, identity, closed } = dialed;
+        let Dialed { connection, socket, endpoint, identity, closed, home } = dialed;
         let (opened, used, is_pinged) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false));
         let (examined, silence) = (AtomicU64::new(u64::MAX), watch::Sender::new(None));
         Arc::new(Self {
@@ -123,7 +123,7 @@ impl OpenConnection {
             endpoint,
             identity,
             number,
-            runtime: Handle::try_current().ok(),
+            home,
             closed,
             timeout,
             opened,
@@ -137,11 +137,6 @@ impl OpenConnection {
     /// The number that tells it from all other connections for requests.
     pub(crate) fn number(&self) -> u64 {
         self.number
-    }
-
-    /// The runtime that has opened it, and drives it.
-    pub(crate) fn runtime(&self) -> Option<Handle> {
-        self.runtime.clone()
     }
 
     /// The address that it was opened to.
@@ -284,7 +279,7 @@ impl OpenConnection {
     fn follow_abandoned_write(self: &Arc<Self>, server: &impl Examiner) {
         if self.socket.has_abandoned_write() && !self.is_pinged.swap(true, Ordering::AcqRel) {
             let (live, server) = (Arc::clone(self), server.clone());
-            tokio::spawn(async move {
+            self.home.keep(move || async move {
                 let (ping, effect) = (redis::cmd("PING"), Effect { writes: false, can_be_paused: false, is_repeatable: false });
                 let _ = live.exchange(&server, pin!(live.reply_to(&ping)), effect).await;
                 live.is_pinged.store(false, Ordering::Release);
@@ -332,7 +327,8 @@ impl OpenConnection {
 
     /// Sends a `PING` now and then: a connection that only listens would never notice that its other end is gone.
     pub(crate) fn keep_alive(self: &Arc<Self>) {
-        tokio::spawn(keep_alive(Arc::downgrade(self), Arc::clone(&self.closed)));
+        let (live, closed) = (Arc::downgrade(self), Arc::clone(&self.closed));
+        self.home.keep(move || keep_alive(live, closed));
     }
 
     /// Whether the server may still run a write that nobody waits for.

@@ -3,12 +3,13 @@
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use crate::store::home::Home;
 use crate::store::renewal_thread;
 
 /// Which connection to a server a request takes, and which runtime drives it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Path {
-    /// The connection of all callers. The runtime of the caller who opens it drives it.
+    /// The connection of all callers. The store's [`Home`] drives it.
     Shared,
     /// The connection for locks. It is the shared one, until a request for a lock would wait behind entries there.
     Locks,
@@ -17,7 +18,7 @@ pub(crate) enum Path {
 }
 
 impl Path {
-    /// The runtime that drives its connections; `None`: that of the caller.
+    /// The runtime that drives its connections; `None`: the store's home.
     pub(super) fn runtime(self) -> Option<&'static Handle> {
         match self {
             Self::Shared | Self::Locks => None,
@@ -25,7 +26,12 @@ impl Path {
         }
     }
 
-    /// Starts a task that its connections depend on.
+    /// Starts a task that other callers of this path wait for. It is dropped if the home moves or ends.
+    pub(crate) fn spawn_for_all(self, home: &Home, task: impl Future<Output = ()> + Send + 'static) {
+        home.spawn_on(task, &self.runtime().cloned().unwrap_or_else(|| home.runtime()));
+    }
+
+    /// Starts a task on its own runtime, or else on the caller's.
     pub(crate) fn spawn<T: Send + 'static>(self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         match self.runtime() {
             Some(runtime) => runtime.spawn(task),

@@ -76,6 +76,15 @@ impl Socket {
         (socket.clone(), DriverStream { socket, was_full: false, short_read: Vec::new(), position: Elements::default() })
     }
 
+    /// Prepares it for a driver on the current runtime, and returns whether that is a new one.
+    pub(super) fn move_here(&self) -> bool {
+        let moves = self.driver.move_here();
+        if moves && self.stream().as_mut().is_none_or(|stream| stream.move_here().is_err()) {
+            self.reset();
+        }
+        moves
+    }
+
     /// Runs the driver of this socket, which reads a share of the replies at a time.
     pub(super) async fn drive(&self, driver: impl Future<Output = ()>) {
         // Without the budget of the task, so that it sends all requests that wait, however seldom a busy runtime polls it.

@@ -38,6 +38,19 @@ impl Stream {
         }
     }
 
+    /// Has the current runtime wait for its bytes. Tokio ties a socket to one runtime, so a duplicate takes its place.
+    pub(super) fn move_here(&mut self) -> io::Result<()> {
+        let duplicate = self.socket().try_clone()?;
+        duplicate.set_nonblocking(true)?;
+        match self {
+            Self::Tcp(stream) => *stream = TcpStream::from_std(duplicate.into())?,
+            Self::Tls(stream) => *stream.get_mut().0 = TcpStream::from_std(duplicate.into())?,
+            #[cfg(unix)]
+            Self::Unix(stream) => *stream = tokio::net::UnixStream::from_std(std::os::fd::OwnedFd::from(duplicate).into())?,
+        }
+        Ok(())
+    }
+
     /// Closes it, and discards what was not sent yet. After an ordinary close, the system would go on sending megabytes.
     pub(super) fn reset(self) {
         // This fails only for a socket that is broken already.

@@ -56,12 +56,11 @@ struct Tracked {
     runs: bool,
 }
 
-/// Entries with a common prefix, the listener that has copies of them, and the runtime where tracking began.
+/// Entries with a common prefix, and the listener that has copies of them.
 #[derive(Clone)]
 struct TrackedEntries {
     prefix: String,
     listener: Arc<dyn InvalidationListener>,
-    runtime: Handle,
 }
 
 /// Stops tracking when it is dropped.
@@ -81,12 +80,12 @@ impl Tracker {
 
     /// Tracks the entries whose keys begin with `prefix`.
     pub(crate) fn track(&self, prefix: &str, listener: Arc<dyn InvalidationListener>) -> Box<dyn Send + Sync> {
-        let runtime = Handle::current();
+        let runtime = self.0.topology.home().runtime();
         let (number, starts) = {
             let mut tracked = self.0.tracked();
             let number = tracked.next;
             tracked.next += 1;
-            tracked.listeners.insert(number, TrackedEntries { prefix: prefix.to_owned(), listener, runtime: runtime.clone() });
+            tracked.listeners.insert(number, TrackedEntries { prefix: prefix.to_owned(), listener });
             (number, !std::mem::replace(&mut tracked.runs, true))
         };
         if starts {
@@ -159,6 +158,10 @@ impl MigratingTask for TrackingTask {
         keep_tracking(self.0)
     }
 
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
+        self.0.topology.home().spawn_on(work, runtime);
+    }
+
     fn another(&self, ended: &[Id]) -> Option<Handle> {
         let listeners: Vec<_> = self.0.tracked().listeners.values().map(|entries| entries.listener.clone()).collect();
         // Before tracking begins again and copies are trusted.
@@ -166,8 +169,7 @@ impl MigratingTask for TrackingTask {
             listener.doubt();
         }
         let mut tracked = self.0.tracked();
-        let runtimes = tracked.listeners.values().map(|entries| &entries.runtime);
-        let another = runtimes.into_iter().find(|runtime| !ended.contains(&runtime.id())).cloned();
+        let another = self.0.topology.home().present().filter(|home| !ended.contains(&home.id()));
         tracked.runs = another.is_some();
         drop(tracked);
         if another.is_none() {

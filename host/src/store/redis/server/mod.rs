@@ -79,15 +79,17 @@ struct Known {
 impl Server {
     /// Not connected yet. A reply may take `timeout`.
     pub(crate) fn new(connector: Connector, timeout: Duration, authority: Authority) -> Arc<Self> {
-        let requests = |path| Requests { connection: Connection::new(path), backlogs: Default::default() };
+        let home = connector.home().clone();
+        let backlog = |_| Backlog::new(home.clone());
+        let requests = |path| Requests { connection: Connection::new(path, &home), backlogs: std::array::from_fn(backlog) };
         Arc::new(Self {
             connector,
             timeout,
             authority,
             requests: [Path::Shared, Path::Renewals].map(requests),
-            locks: Connection::new(Path::Locks),
+            locks: Connection::new(Path::Locks, &home),
             are_locks_apart: AtomicBool::new(false),
-            subscriptions: Connection::new(Path::Shared),
+            subscriptions: Connection::new(Path::Shared, &home),
             known: Mutex::default(),
             has_trouble: AtomicBool::new(false),
             is_probed: AtomicBool::new(false),
@@ -161,9 +163,9 @@ impl Server {
 
     /// The connection for locks. `None` if it is slow to open; the attempt continues then.
     async fn connect_beside(self: &Arc<Self>, shared: &OpenConnection, deadline: Instant) -> Option<Opened> {
-        let (runtime, progress, began) = (shared.runtime()?, shared.progress(), Instant::now());
-        let dial = |number| Arc::clone(self).dial_on(runtime.clone(), number).boxed();
-        match self.locks.connect(deadline.min(began + self.timeout / 8), dial).await {
+        let (server, progress, began) = (Arc::clone(self), shared.progress(), Instant::now());
+        let dial = move |number| server.dial_at_home(number).boxed();
+        match self.locks.connect(deadline.min(began + self.timeout / 8), dial.clone()).await {
             // Only a server that answers is worth more time. With a silent one, the wait would add to the request's time-out.
             None if shared.progress() != progress => self.locks.connect(deadline.min(began + self.timeout / 2), dial).await,
             opened => opened,
@@ -177,17 +179,22 @@ impl Server {
 
     /// A new connection for tracking, which lasts as long as the caller keeps it.
     pub(crate) async fn connect_tracking(self: &Arc<Self>, on_push: PushHandler, deadline: Instant) -> Opened {
-        self.connect_by(&Connection::new(Path::Shared), Some(on_push), deadline).await
+        self.connect_by(&Connection::new(Path::Shared, self.connector.home()), Some(on_push), deadline).await
     }
 
     async fn connect_by(self: &Arc<Self>, connection: &Connection, on_push: Option<PushHandler>, deadline: Instant) -> Opened {
-        let dial = |number| Arc::clone(self).dial(number, Purpose { on_push: on_push.clone(), ..Purpose::default() }).boxed();
+        let server = Arc::clone(self);
+        let dial = move |number| server.dial(number, Purpose { on_push, ..Purpose::default() }).boxed();
         connection.connect(deadline, dial).await.unwrap_or_else(|| Err(self.connector.too_slow(self.timeout)))
     }
 
-    /// Opens a connection that this runtime drives. That of the caller may run only now and then.
-    async fn dial_on(self: Arc<Self>, runtime: Handle, number: u64) -> Opened {
-        let dialed = timeout(self.timeout, runtime.spawn(Arc::clone(&self).dial(number, Purpose::default()))).await;
+    /// Opens a connection that the home drives, also for a caller on the threads for guests or renewals.
+    async fn dial_at_home(self: Arc<Self>, number: u64) -> Opened {
+        let dial = Arc::clone(&self).dial(number, Purpose::default());
+        let Some(home) = self.connector.home().present().filter(|home| home.id() != Handle::current().id()) else {
+            return dial.await;
+        };
+        let dialed = timeout(self.timeout, home.spawn(dial)).await;
         dialed.ok().and_then(Result::ok).unwrap_or_else(|| Err(self.connector.too_slow(self.timeout)))
     }
 

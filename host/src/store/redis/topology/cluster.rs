@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::replica_set::{ReplicaServers, ReplicaSet};
 use super::slots::{Shard, SlotMap, shards, slot};
 use crate::store::address::Endpoint;
+use crate::store::home::Home;
 use crate::store::redis::connection::Path;
 use crate::store::redis::connection::connector::{Connector, Purpose};
 use crate::store::redis::connection::identity::{Members, NodeIds};
@@ -54,6 +55,10 @@ impl Cluster {
         let inner = Arc::new(Inner { connector, timeout, seeds, members, map, nodes, replicas, refreshing, is_lost, changes });
         Path::Renewals.spawn(follow_seeds(Arc::downgrade(&inner)));
         Self(inner, Path::Shared)
+    }
+
+    pub(super) fn home(&self) -> &Home {
+        self.0.connector.home()
     }
 
     pub(super) fn path(&self) -> Path {
@@ -145,7 +150,7 @@ impl Cluster {
             return;
         }
         let refreshing = MapRefresh { cluster: self.clone(), answered: false };
-        self.1.spawn(async move {
+        self.1.spawn_for_all(self.home(), async move {
             let mut refreshing = refreshing;
             let deadline = Instant::now() + refreshing.cluster.0.timeout;
             if let Err(fault) = refreshing.cluster.refresh(deadline).await {
@@ -290,7 +295,7 @@ async fn follow_seeds(cluster: Weak<Inner>) {
     }
 }
 
-/// A refresh in the background, or the pause after it. It ends with its runtime; then others may refresh.
+/// A refresh in the background, or the pause after it. It ends if its home moves or ends; then others may refresh.
 struct MapRefresh {
     cluster: Cluster,
     answered: bool,

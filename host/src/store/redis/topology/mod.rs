@@ -10,6 +10,7 @@ use super::connection::Path;
 use super::connection::request_error::{ANNOUNCE, RequestError, is_crowded};
 use super::server::Server;
 use crate::store::address::Endpoint;
+use crate::store::home::Home;
 
 pub(super) mod cluster;
 pub(super) mod primary;
@@ -101,6 +102,14 @@ impl Topology {
         match self {
             Self::One(_) => None,
             Self::Many(cluster) => Some(cluster.importing(endpoint)),
+        }
+    }
+
+    /// Where the tasks of its store run.
+    pub(super) fn home(&self) -> &Home {
+        match self {
+            Self::One(primary) => primary.server.connector().home(),
+            Self::Many(cluster) => cluster.home(),
         }
     }
 

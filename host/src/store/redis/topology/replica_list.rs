@@ -92,7 +92,7 @@ impl ReplicaList {
             return;
         }
         let refreshing = ReplicaRefresh { list: self.clone(), path, answered: false };
-        path.spawn(async move {
+        path.spawn_for_all(self.0.primary.connector().home(), async move {
             let mut refreshing = refreshing;
             let outcome = refreshing.list.ask(path).await;
             let rest = refreshing.list.apply(outcome);
