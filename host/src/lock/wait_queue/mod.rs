@@ -20,6 +20,7 @@ use super::owner::Owner;
 use super::wait_reason::WaitReason;
 use crate::error::Error;
 use crate::names::LockKeys;
+use crate::store::home::Home;
 use crate::store::{AcquireRequest, Attempt, QueueMode, ReleaseOutcome, Store, Token};
 use crate::util::backoff::random;
 
@@ -39,6 +40,7 @@ pub(super) use self::tokens::TokenInUse;
 pub(super) struct WaitQueues {
     store: Arc<dyn Store>,
     queues: Arc<Mutex<HashMap<QueueKey, ServedQueue>>>,
+    home: Home,
 }
 
 /// A lock in any mode, found by its key.
@@ -84,7 +86,7 @@ pub(super) struct Handoff<'a> {
 impl WaitQueues {
     /// The queues of a store, without waiters yet.
     pub(super) fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, queues: Arc::default() }
+        Self { store, queues: Arc::default(), home: Home::default() }
     }
 
     pub(super) fn store(&self) -> &dyn Store {
@@ -112,7 +114,7 @@ impl WaitQueues {
         })
     }
 
-    /// Joins a queue behind all who came before, and serves it on `runtime`.
+    /// Joins a queue behind all who came before, for a caller on `runtime`.
     pub(super) fn join(
         &self,
         lock: &LockKeys,
@@ -122,6 +124,12 @@ impl WaitQueues {
         owner: &Owner,
         runtime: &Handle,
     ) -> WaiterHandle {
+        // A store that keeps renewals on the caller's runtime may depend on that runtime's clock.
+        let may_move = self.store.renewal_runtime(runtime).id() != runtime.id();
+        let _entered = runtime.enter();
+        if may_move {
+            self.home.enter();
+        }
         let (reply, wakeup) = oneshot::channel();
         let now = Instant::now();
         let ValidatedOptions { places, poll_interval, .. } = *options;
@@ -136,7 +144,9 @@ impl WaitQueues {
         ServedQueue::wake_waiter(woken);
         if needs_task {
             // Not under the mutex: a runtime that has shut down drops the task at once, and that locks the mutex.
-            runtime.spawn(owner.charged(run_queue(QueueTaskEnd::new(self.clone(), lock.clone()), owner.clone())));
+            let (ending, owner) = (Arc::new(QueueTaskEnd::new(self.clone(), lock.clone())), owner.clone());
+            let serve = move || owner.charged(run_queue(ending, owner.clone()));
+            if may_move { self.home.keep(serve) } else { drop(runtime.spawn(serve())) }
         }
         WaiterHandle { queues: self.clone(), lock: lock.clone(), id, wakeup }
     }

@@ -1,5 +1,7 @@
 //! The task that serves one queue: it performs what the queue's rules decide.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -27,9 +29,13 @@ const LINGER: Duration = Duration::from_secs(1);
 const LISTEN_RETRY: Duration = Duration::from_secs(1);
 
 /// Serves the queue of a lock until there have been no waiters for a while. The `owner` of the first one pays, and logs name it.
-pub(super) async fn run_queue(mut ending: QueueTaskEnd, owner: Owner) {
+pub(super) async fn run_queue(ending: Arc<QueueTaskEnd>, owner: Owner) {
     let (queues, lock) = (ending.queues.clone(), ending.lock.clone());
     let Some(changed) = queues.with(&lock, |served| served.task.clone()) else { return };
+    if ending.has_begun.swap(true, Relaxed) {
+        // The task has moved to another runtime, without the answers and notifications that it was waiting for.
+        queues.with(&lock, |served| served.queue.on_notification(Notification::Doubt, Instant::now()));
+    }
     let (mut watch, mut listen_from) = (None, Instant::now());
     let (mut listening, mut asking) = (None, FuturesUnordered::new());
     // One at a time where the order is made by this process.
@@ -172,18 +178,19 @@ fn record_answer(
 pub(super) struct QueueTaskEnd {
     queues: WaitQueues,
     lock: LockKeys,
-    ended: bool,
+    has_begun: AtomicBool,
+    ended: AtomicBool,
 }
 
 impl QueueTaskEnd {
     /// For a task that is about to serve this queue.
     pub(super) fn new(queues: WaitQueues, lock: LockKeys) -> Self {
-        Self { queues, lock, ended: false }
+        Self { queues, lock, has_begun: AtomicBool::new(false), ended: AtomicBool::new(false) }
     }
 
     /// Ends the task, unless there are waiters.
-    fn ends(&mut self) -> bool {
-        self.ended = self.queues.with(&self.lock, |served| {
+    fn ends(&self) -> bool {
+        let ended = self.queues.with(&self.lock, |served| {
             let ends = served.queue.is_empty();
             if ends {
                 served.queue.set_listening(false, Instant::now());
@@ -191,13 +198,14 @@ impl QueueTaskEnd {
             }
             ends
         });
-        self.ended
+        self.ended.store(ended, Relaxed);
+        ended
     }
 }
 
 impl Drop for QueueTaskEnd {
     fn drop(&mut self) {
-        if self.ended {
+        if *self.ended.get_mut() {
             return;
         }
         // Waiters that are left ask the store themselves. If one has to wait again, it starts a new task.
