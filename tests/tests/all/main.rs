@@ -32,6 +32,7 @@ mod lock_stores_agree;
 mod managed;
 mod resharding;
 mod rights;
+mod several_runtimes;
 mod shared_servers;
 mod stepped_clock;
 mod store_faults;
