@@ -20,7 +20,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
 
-/// Makes that the default of the process. A program's own clients of reqwest need one.
+/// Makes that the default of the process. Released programs rely on it for their own clients.
 #[cfg(feature = "oci")]
 pub(crate) fn install_provider() {
     // This fails if there is a default already.

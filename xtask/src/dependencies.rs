@@ -36,3 +36,31 @@ pub(crate) fn check(steps: &Steps) -> Result<()> {
     }
     all([licences, steps.step(ADVISORIES, || Ok(cmd!(shell, "{program} check --disable-fetch advisories").run()?))])
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use serde_json::Value;
+    use xshell::{Shell, cmd};
+
+    /// Cargo allows one of all compatible versions in a build, so a library's cap binds every program that uses the library.
+    #[test]
+    fn published_library_caps_no_compatible_version() {
+        let (shell, cargo) = (Shell::new().unwrap(), env!("CARGO"));
+        let metadata = cmd!(shell, "{cargo} metadata --no-deps --offline --format-version 1").read().unwrap();
+        let metadata: Value = serde_json::from_str(&metadata).unwrap();
+        let list = |value: &Value| value.as_array().unwrap().clone();
+        let is_library = |package: &Value| list(&package["targets"]).iter().any(|it| list(&it["kind"]).contains(&"lib".into()));
+        let mut libraries = list(&metadata["packages"]);
+        libraries.retain(|package| package["publish"].is_null() && is_library(package));
+        assert!(libraries.iter().any(|library| library["name"] == "bellwether"));
+        for library in libraries {
+            for foreign in list(&library["dependencies"]).iter().filter(|it| it["path"].is_null() && it["kind"] != "dev") {
+                let (name, versions) = (&foreign["name"], foreign["req"].as_str().unwrap());
+                let is_open = versions.split(", ").all(|bound| bound.starts_with(['^', '>']));
+                assert!(is_open, "{} caps {name} with `{versions}`: name only the lowest version", library["name"]);
+            }
+        }
+    }
+}

@@ -5,9 +5,10 @@ use std::time::Duration;
 use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Method};
 use http_auth::ChallengeParser;
-use reqwest::{RequestBuilder, Url};
 use serde_json::Value;
+use url::Url;
 
+use super::client::Request;
 use super::transport::{self, Body, Transport};
 use super::{Login, Registry, faults};
 use crate::error::RegistryFault;
@@ -96,9 +97,9 @@ impl Auth {
     }
 
     /// Adds the answer to the latest challenge. The request has to be one for the registry itself.
-    pub(super) fn authorize(&self, request: RequestBuilder) -> RequestBuilder {
+    pub(super) fn authorize(&self, request: Request) -> Request {
         match &self.answer {
-            Some(Answer::Password(login)) => request.basic_auth(&login.user, Some(&login.password)),
+            Some(Answer::Password(login)) => request.basic_auth(&login.user, &login.password),
             Some(Answer::Token(token)) => request.bearer_auth(token),
             None => request,
         }
@@ -150,7 +151,7 @@ impl Auth {
 
     /// No error repeats the body of the answer, which can contain a secret.
     async fn get_token(&self, wanted: &TokenRequest, login: &Login, transport: &Transport) -> Result<String, RegistryFault> {
-        let (request, body) = self.token_request(wanted, login, transport)?;
+        let (request, body) = self.token_request(wanted, login)?;
         let response = transport.send(request, body).await.map_err(|fault| match fault {
             RegistryFault::Unreachable(why) => RegistryFault::Unreachable(format!("its host for tokens, {why}")),
             other => other,
@@ -170,20 +171,15 @@ impl Auth {
         token.map(str::to_owned).ok_or_else(|| faults::misbehaves(format!("{host} sends no valid token")))
     }
 
-    fn token_request(
-        &self,
-        wanted: &TokenRequest,
-        login: &Login,
-        transport: &Transport,
-    ) -> Result<(RequestBuilder, Body), RegistryFault> {
+    fn token_request(&self, wanted: &TokenRequest, login: &Login) -> Result<(Request, Body), RegistryFault> {
         let mut url = Url::parse(&wanted.realm).map_err(|_| faults::misbehaves("its challenge names no host for tokens"))?;
         let mut scopes = vec![self.scope.as_str()];
         scopes.extend(wanted.scopes.split_whitespace().filter(|scope| !covers(&self.scope, scope)));
         let service = (!wanted.service.is_empty()).then_some(("service", &wanted.service));
         if login.identity_token.is_empty() {
             url.query_pairs_mut().extend_pairs(scopes.iter().map(|scope| ("scope", scope))).extend_pairs(service);
-            let request = transport.request(Method::GET, url);
-            let request = if login.has_password() { request.basic_auth(&login.user, Some(&login.password)) } else { request };
+            let request = Request::new(Method::GET, url);
+            let request = if login.has_password() { request.basic_auth(&login.user, &login.password) } else { request };
             return Ok((request, Body::Ordinary));
         }
         // A form has the encoding of a query.
@@ -194,7 +190,7 @@ impl Auth {
             ("client_id", "bellwether"),
             ("scope", &scopes.join(" ")),
         ]);
-        let request = transport.request(Method::POST, url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let request = Request::new(Method::POST, url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         Ok((request.body(form.query().unwrap_or_default().to_owned()), Body::Secret))
     }
 }

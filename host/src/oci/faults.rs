@@ -4,8 +4,8 @@ use std::error::Error as StdError;
 use std::fmt::Display;
 
 use http::StatusCode;
-use reqwest::Url;
 use serde_json::Value;
+use url::Url;
 
 use crate::error::RegistryFault;
 
@@ -56,15 +56,13 @@ pub(super) fn of_other_host(status: StatusCode, url: &Url) -> RegistryFault {
 }
 
 /// A request without a complete response.
-pub(super) fn of_connection(error: reqwest::Error, url: &Url) -> RegistryFault {
-    let error = error.without_url();
-    let text = format!("{}: {}", host(url), root_cause(&error));
-    match causes(&error).find_map(<dyn StdError>::downcast_ref::<rustls::Error>) {
+pub(super) fn of_connection(error: &(dyn StdError + 'static), url: &Url) -> RegistryFault {
+    let text = format!("{}: {}", host(url), root_cause(error));
+    match causes(error).find_map(<dyn StdError>::downcast_ref::<rustls::Error>) {
         Some(rustls::Error::InvalidMessage(_)) => {
             failed(format!("{} does not answer with TLS", host(url)), "check the port, or set `plain_http = true`")
         }
         Some(_) => failed(text, "check that host's certificate, and those of the system or of SSL_CERT_FILE"),
-        None if error.is_builder() => misbehaves(text),
         None => RegistryFault::Unreachable(text),
     }
 }
@@ -75,7 +73,7 @@ pub(super) fn host(url: &Url) -> String {
     url.port().map_or_else(|| name.clone(), |port| format!("{name}:{port}"))
 }
 
-pub(super) fn root_cause(error: &(dyn StdError + 'static)) -> String {
+fn root_cause(error: &(dyn StdError + 'static)) -> String {
     shortened(&causes(error).last().unwrap_or(error).to_string())
 }
 

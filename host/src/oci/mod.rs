@@ -19,6 +19,8 @@ mod auth;
 #[cfg(feature = "oci")]
 mod cache;
 #[cfg(feature = "oci")]
+mod client;
+#[cfg(feature = "oci")]
 mod faults;
 #[cfg(feature = "oci")]
 mod layout;

@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{Method, StatusCode};
-use reqwest::{RequestBuilder, Response, Url};
+use url::Url;
 
 use super::auth::{Auth, Challenge};
+use super::client::{Request, Response};
 use super::layout::{ACCEPTED, Layer, MANIFEST, MAX_MANIFEST};
 use super::reference::parse_digest;
 use super::registries::Progress;
@@ -107,7 +108,7 @@ impl Session {
 
     /// In one part, because not all registries take several.
     pub(super) async fn put_blob(&mut self, digest: ComponentDigest, bytes: Bytes) -> Result<(), RegistryFault> {
-        let begun = self.send(Method::POST, self.url("blobs/uploads/"), &|post| post.header(CONTENT_LENGTH, 0)).await?;
+        let begun = self.send(Method::POST, self.url("blobs/uploads/"), &|post| post.header(CONTENT_LENGTH, "0")).await?;
         let mut url = transport::location(&begun)?;
         url.query_pairs_mut().append_pair("digest", &format!("sha256:{digest}"));
         self.put(url, "application/octet-stream", bytes).await
@@ -129,10 +130,10 @@ impl Session {
         &mut self,
         method: Method,
         url: Url,
-        complete: &(dyn Fn(RequestBuilder) -> RequestBuilder + Sync),
+        complete: &(dyn Fn(Request) -> Request + Sync),
     ) -> Result<Response, RegistryFault> {
         let request = |this: &Self| {
-            let request = complete(this.transport.request(method.clone(), url.clone()));
+            let request = complete(Request::new(method.clone(), url.clone()));
             if this.is_registry(&url) { this.auth.authorize(request) } else { request }
         };
         let mut response = self.transport.send(request(self), Body::Ordinary).await?;
@@ -157,7 +158,7 @@ impl Session {
         match of(response) {
             // Some registries hide their repositories from strangers, and ask for a login only at their root.
             None if !self.auth.was_challenged() => {
-                of(&self.transport.send(self.transport.request(Method::GET, self.root.clone()), Body::Ordinary).await.ok()?)
+                of(&self.transport.send(Request::new(Method::GET, self.root.clone()), Body::Ordinary).await.ok()?)
             }
             found => found,
         }
@@ -200,7 +201,7 @@ impl Session {
     }
 }
 
-fn accept_manifests(request: RequestBuilder) -> RequestBuilder {
+fn accept_manifests(request: Request) -> Request {
     request.header(ACCEPT, ACCEPTED.join(", "))
 }
 

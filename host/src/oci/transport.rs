@@ -8,16 +8,15 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
 use http::{Method, StatusCode, Uri};
 use hyper_util::client::proxy::matcher::Matcher;
-use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Request, RequestBuilder, Response, Url};
 use tokio::time::Instant;
+use url::Url;
 
+use super::client::{Client, Request, Response};
 use super::reference::Host;
 use super::{Registry, faults};
 use crate::error::RegistryFault;
 use crate::tls::{self, Trust};
 
-const CONNECT_TIME: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 10;
 const MAX_RETRIES: u32 = 5;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -52,21 +51,15 @@ impl Transport {
             trust => trust.unwrap_or_default(),
         };
         let config = tls::client(trust).map_err(|why| failed(why.to_string()))?.with_no_client_auth();
-        let client =
-            builder(&registry).tls_backend_preconfigured(config).build().map_err(|why| failed(faults::root_cause(&why)))?;
-        Ok(Self { client, registry, end, retry_after: OnceLock::new() })
-    }
-
-    pub(super) fn request(&self, method: Method, url: Url) -> RequestBuilder {
-        self.client.request(method, url)
+        let proxies = if registry.uses_proxies { Matcher::from_system() } else { Matcher::builder().build_lossy() };
+        Ok(Self { client: Client::new(config, proxies), registry, end, retry_after: OnceLock::new() })
     }
 
     /// Returns the first response that is no redirect.
-    pub(super) async fn send(&self, request: RequestBuilder, body: Body) -> Result<Response, RegistryFault> {
-        let mut request = request.build().map_err(|_| faults::misbehaves("it names a malformed address"))?;
+    pub(super) async fn send(&self, mut request: Request, body: Body) -> Result<Response, RegistryFault> {
         for _ in 0..=MAX_REDIRECTS {
-            if request.url().scheme() == "http" && !self.allows_plain(request.url()) {
-                let why = format!("it refers to a host with plain HTTP, {}", faults::host(request.url()));
+            if request.url.scheme() == "http" && !self.allows_plain(&request.url) {
+                let why = format!("it refers to a host with plain HTTP, {}", faults::host(&request.url));
                 return Err(faults::failed(why, "have the registry name an address with https"));
             }
             let response = self.send_with_retries(&request).await?;
@@ -74,16 +67,16 @@ impl Transport {
                 return Ok(response);
             }
             let next = location(&response)?;
-            if response.status() == StatusCode::SEE_OTHER && request.method() != Method::HEAD {
-                (*request.method_mut(), *request.body_mut()) = (Method::GET, None);
+            if response.status() == StatusCode::SEE_OTHER && request.method != Method::HEAD {
+                (request.method, request.body) = (Method::GET, Bytes::new());
             }
-            if next.origin() != request.url().origin() {
+            if next.origin() != request.url.origin() {
                 if body == Body::Secret {
                     return Err(faults::misbehaves(format!("it redirects the identity token to {}", faults::host(&next))));
                 }
-                request.headers_mut().remove(AUTHORIZATION);
+                request.headers.retain(|(name, _)| name != AUTHORIZATION);
             }
-            *request.url_mut() = next;
+            request.url = next;
         }
         Err(faults::misbehaves("it redirects too often"))
     }
@@ -92,8 +85,7 @@ impl Transport {
     async fn send_with_retries(&self, request: &Request) -> Result<Response, RegistryFault> {
         let mut retries = 0;
         loop {
-            let copy = request.try_clone().ok_or_else(|| faults::misbehaves("a request cannot be repeated"))?;
-            let response = self.client.execute(copy).await.map_err(|why| faults::of_connection(why, request.url()))?;
+            let response = self.client.send(request).await?;
             if !faults::is_busy(response.status()) {
                 return Ok(response);
             }
@@ -126,12 +118,6 @@ fn pause_of(value: &str, now: SystemTime) -> Option<Duration> {
     value.parse().ok().or_else(until_date).map(|seconds| Duration::from_secs(seconds).min(MAX_PAUSE))
 }
 
-fn builder(registry: &Registry) -> ClientBuilder {
-    let builder = Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIME);
-    let builder = builder.user_agent(concat!("bellwether/", env!("CARGO_PKG_VERSION")));
-    if registry.uses_proxies { builder } else { builder.no_proxy() }
-}
-
 /// Whether the environment has a proxy, and `NO_PROXY` names this host as one of the user's own network.
 fn is_exempt_from_proxy(host: &str) -> bool {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
@@ -158,7 +144,7 @@ pub(super) fn location(response: &Response) -> Result<Url, RegistryFault> {
 /// The body, or `None` if it has more than `max` bytes. `report` gets the number of bytes so far.
 pub(super) async fn read(mut response: Response, max: u64, mut report: impl FnMut(u64)) -> Result<Option<Bytes>, RegistryFault> {
     let mut bytes = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|why| faults::of_connection(why, response.url()))? {
+    while let Some(chunk) = response.chunk().await? {
         let size = (bytes.len() + chunk.len()) as u64;
         if size > max {
             return Ok(None);
