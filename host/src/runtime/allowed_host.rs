@@ -118,6 +118,7 @@ impl fmt::Display for AllowedHost {
 
 impl AllowedHost {
     /// What this allows of a host, which is given by name or address as in a URL.
+    #[cfg(any(feature = "http", test))]
     pub(crate) fn reach(&self, host: &str) -> Option<Reach> {
         let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host).parse();
         let is_meant = address.map_or_else(|_| self.host.has_name(host), |address| self.host.has_address(address));
