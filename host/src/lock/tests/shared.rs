@@ -343,3 +343,23 @@ async fn waiter_without_a_place_learns_that_the_store_is_unreachable() {
     }
     assert!(matches!(one.acquire_within(SECOND).await, Err(Error::Unavailable(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn caller_that_asks_again_takes_none_of_the_places_beyond_the_limit() {
+    let (_, locks) = setup();
+    let one = semaphore(&locks, 1);
+    let keys = LockKeys::with_mode(
+        &crate::names::Prefix::default(),
+        "lock",
+        crate::names::LockMode::Permit { of: std::num::NonZeroU32::MIN },
+    )
+    .unwrap();
+    let _holder = one.try_acquire().await.unwrap().unwrap();
+    let mut crowd: Vec<_> = (0..PLACES).map(|_| Box::pin(one.acquire())).collect();
+    for (before, waiter) in crowd.iter_mut().enumerate() {
+        assert!(waiter.now_or_never().is_none());
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let again = locks.shared.queues.begin_attempt(&keys, Token::random().unwrap(), PLACES, true).unwrap();
+        assert_eq!(again.joins, before + 1 < PLACES, "behind {before} others");
+    }
+}

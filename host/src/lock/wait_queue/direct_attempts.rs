@@ -4,6 +4,7 @@
 //! queue. So what happens to that place is recorded here until then.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use foldhash::HashMap;
 use tokio::time::Instant;
@@ -103,6 +104,12 @@ impl DirectAttempts {
     pub(super) fn began_before(&self, id: WaiterId) -> Option<Instant> {
         let before = self.attempts.partition_point(|attempt| attempt.id < id).checked_sub(1)?;
         self.attempts.get(before).map(|attempt| attempt.began)
+    }
+
+    /// How many attempts before this one are younger than `max_age`.
+    pub(super) fn count_before(&self, id: WaiterId, max_age: Duration, now: Instant) -> usize {
+        let old = self.attempts.partition_point(|attempt| now.saturating_duration_since(attempt.began) >= max_age);
+        self.attempts.partition_point(|attempt| attempt.id < id).saturating_sub(old)
     }
 
     fn attempt(&mut self, token: &Token) -> Option<&mut AttemptState> {

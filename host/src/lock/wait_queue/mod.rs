@@ -108,7 +108,8 @@ impl WaitQueues {
             if !must_ask && if alone { served.queue.is_occupied() } else { served.queue.is_full(places) } {
                 return None;
             }
-            let joins = (!alone || served.queue.is_empty()) && served.queue.is_listening() && served.task.is_some();
+            let has_room = if alone { served.queue.is_empty() } else { !served.queue.is_full(places) };
+            let joins = has_room && served.queue.is_listening() && served.task.is_some();
             served.queue.begin_attempt(token.clone(), Instant::now());
             Some(DirectAttempt { queues: self, lock, token, joins })
         })

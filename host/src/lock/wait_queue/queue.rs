@@ -6,7 +6,8 @@
 //! but at most [`MAX_HANDOFFS`] times in a row while other processes wait.
 //!
 //! A lock with several holders is granted by the store alone. The first [`PLACES`] waiters have places in the store's queue, and
-//! the others have none: when a waiter gets the lock or leaves, the next one takes a place.
+//! the others have none: when a waiter gets the lock or leaves, the next one takes a place. Attempts that are under way count
+//! among the first. If they have all places, the first waiter asks without taking one.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -178,7 +179,8 @@ impl<R> WaitQueue<R> {
         match answer {
             Attempt::Busy { lease_left, fence } => {
                 self.record_busy(lease_left, fence, sent, now);
-                let place_ttl = self.waiter(id).map(|waiter| waiter.request.kept);
+                let place_ttl =
+                    self.waiter(id).filter(|waiter| waiter.position != QueuePosition::Polled).map(|waiter| waiter.request.kept);
                 if let Some(place_ttl) = place_ttl {
                     self.extend_places(id, sent, place_ttl.duration(), now);
                 }
@@ -280,9 +282,11 @@ impl<R> WaitQueue<R> {
         let Some(first) = self.waiters.front() else { return QueueAction::Idle };
         let may_queue = self.timer.may_queue(now);
         // Fair waiters came before any caller that comes now.
-        let without_place = self.first_without_place().filter(|_| may_queue);
+        let has_yet_to_poll = first.position != QueuePosition::Polled && self.is_crowded_out(now);
+        let without_place = has_yet_to_poll.then_some(0).or_else(|| self.first_without_place(now)).filter(|_| may_queue);
         let wait_until = without_place.and_then(|at| self.waiters.get(at)).and_then(|waiter| self.may_ask_from(waiter, now));
-        let first_has_no_place = !first.is_queued() && !first.offered && self.held.is_none() && may_queue;
+        let has_asked = matches!(first.position, QueuePosition::Queued | QueuePosition::Polled);
+        let first_has_no_place = !has_asked && !first.offered && self.held.is_none() && may_queue;
         let at = match (without_place, wait_until) {
             (Some(at), None) => at,
             (Some(0), Some(until)) => return QueueAction::Sleep { until },
@@ -298,23 +302,37 @@ impl<R> WaitQueue<R> {
     /// What to do while requests are under way: ask for waiters that should have a place and were never sent to the store. The
     /// store may receive a request for any other waiter twice, and a waiter behind such a one must not overtake it.
     pub(super) fn next_action_while_asking(&mut self, now: Instant, random: u64) -> QueueAction {
-        let Some(at) = self.first_without_place().filter(|_| self.timer.may_queue(now)) else { return QueueAction::Idle };
+        let Some(at) = self.first_without_place(now).filter(|_| self.timer.may_queue(now)) else { return QueueAction::Idle };
         let may_ask = |waiter: &Waiter<R>| waiter.position == QueuePosition::NotAsked && self.may_ask_from(waiter, now).is_none();
         if self.waiters.get(at).is_some_and(may_ask) { self.ask(at, now, random) } else { QueueAction::Idle }
     }
 
     /// The first waiter that should have a place of its own, and is not known to have one.
-    fn first_without_place(&self) -> Option<usize> {
-        let without_place = |(before, waiter): (usize, &Waiter<R>)| waiter.may_have_place(before) && !waiter.is_queued();
+    fn first_without_place(&self, now: Instant) -> Option<usize> {
+        let without_place = |(before, waiter): (usize, &Waiter<R>)| !waiter.is_queued() && self.has_room_for(waiter, before, now);
         self.waiters.iter().enumerate().position(without_place)
     }
 
+    /// Whether a waiter should have a place of its own, behind this many waiters and the earlier attempts. An attempt counts only
+    /// for as long as a place is kept, because nobody may poll it.
+    fn has_room_for(&self, waiter: &Waiter<R>, before: usize, now: Instant) -> bool {
+        let attempts = || self.attempts.count_before(waiter.id, waiter.request.kept.duration(), now);
+        // Most of a crowd is too far back anyway, which saves the count.
+        waiter.may_have_place(before) && waiter.may_have_place(before + attempts())
+    }
+
+    /// Whether attempts leave no place for the first waiter.
+    fn is_crowded_out(&self, now: Instant) -> bool {
+        self.waiters.front().is_some_and(|first| first.fair && !first.is_queued() && !self.has_room_for(first, 0, now))
+    }
+
     fn ask(&mut self, at: usize, now: Instant, random: u64) -> QueueAction {
+        let joins = at > 0 || !self.is_crowded_out(now);
         let Some(waiter) = self.waiters.get_mut(at) else { return QueueAction::Idle };
-        waiter.position = QueuePosition::Queued;
-        waiter.requests = waiter.requests.saturating_add(self.timer.is_listening().into());
+        waiter.position = if joins { QueuePosition::Queued } else { QueuePosition::Polled };
+        waiter.requests = waiter.requests.saturating_add((joins && self.timer.is_listening()).into());
         let (id, lock, request) = (waiter.id, waiter.lock.clone(), waiter.request.clone());
-        let queueing = QueueMode { joins: true, fair: waiter.fair, brief: true };
+        let queueing = QueueMode { joins, fair: waiter.fair, brief: true };
         self.timer.ask(waiter.poll_interval, now, random);
         QueueAction::Ask { id, lock, request, queueing }
     }
@@ -476,6 +494,8 @@ pub(super) enum QueuePosition {
     NotAsked,
     /// A request was sent that may give it the lock or a place in the store's queue. It may have neither.
     Uncertain,
+    /// A request was sent that may give it the lock, but no place.
+    Polled,
     /// It has a place in the store's queue, as far as is known.
     Queued,
 }

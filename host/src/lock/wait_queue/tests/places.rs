@@ -180,3 +180,48 @@ fn fair_waiter_does_not_overtake_an_earlier_attempt_for_one_interval() {
     come(&mut queue);
     assert_eq!(asked(&queue.next_action(now + 100 * MS, 0)), Some(WaiterId(1)), "nobody polls the attempt");
 }
+
+/// A crowd behind this many attempts without an answer, whose tokens are returned too.
+fn behind_attempts(attempts: usize, now: Instant) -> (WaitQueue<u64>, Vec<Token>) {
+    let mut queue = queue(0, true, now);
+    let tokens: Vec<_> = (0..attempts).map(|_| Token::random().unwrap()).collect();
+    for token in &tokens {
+        queue.begin_attempt(token.clone(), now);
+    }
+    for id in 0..100 {
+        queue.join(NewWaiter { places: PLACES, ..arrival(true, id) }, now);
+    }
+    (queue, tokens)
+}
+
+/// Answers all that the queue asks now. Returns how many requests take a place, and how many do not.
+fn requests(queue: &mut WaitQueue<u64>, now: Instant) -> (usize, usize) {
+    let (mut places, mut polls) = (0, 0);
+    while let QueueAction::Ask { id, queueing, .. } = queue.next_action(now, 0) {
+        *(if queueing.joins { &mut places } else { &mut polls }) += 1;
+        queue.on_answer(id, Attempt::Busy { lease_left: None, fence: 1 }, now, now);
+    }
+    (places, polls)
+}
+
+#[test]
+fn places_include_those_of_attempts_under_way() {
+    let (now, later) = (Instant::now(), Instant::now() + 100 * MS);
+    for attempts in 1..=PLACES {
+        let (mut queue, tokens) = behind_attempts(attempts, now);
+        assert_eq!(requests(&mut queue, now), (0, 0), "nobody overtakes them for one interval");
+        assert_eq!(requests(&mut queue, later).0, PLACES - attempts);
+        queue.end_attempt(&tokens[0]);
+        assert_eq!(requests(&mut queue, later), (1, 0));
+    }
+}
+
+#[test]
+fn places_of_attempts_that_nobody_polls_hold_up_no_waiter() {
+    let now = Instant::now();
+    let (mut queue, _) = behind_attempts(PLACES, now);
+    for time in [100, 200] {
+        assert_eq!(requests(&mut queue, now + time * MS), (0, 1), "a free lock is found without a place");
+    }
+    assert_eq!(requests(&mut queue, now + 800 * MS), (PLACES, 0));
+}

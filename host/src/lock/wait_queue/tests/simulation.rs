@@ -160,7 +160,8 @@ impl Simulation {
         if !must_ask && if alone { queue.is_occupied() } else { queue.is_full(contender.places()) } {
             return self.join(at, request, contender, false, false);
         }
-        let joins = (!alone || queue.is_empty()) && queue.is_listening();
+        let has_room = if alone { queue.is_empty() } else { !queue.is_full(contender.places()) };
+        let joins = has_room && queue.is_listening();
         queue.begin_attempt(request.token.clone(), Instant::now());
         let queueing = QueueMode { joins, fair, brief: false };
         let (sent, answer) = (Instant::now(), self.ask(&lock, &request, queueing, fate));
