@@ -9,6 +9,8 @@ pub(crate) mod blocking;
 pub(crate) mod http_link;
 pub(crate) mod migrating_task;
 pub(crate) mod schedule;
+#[cfg(test)]
+pub(crate) mod test_workload;
 #[cfg(feature = "component")]
 pub(crate) mod weak_map;
 pub(crate) mod weak_set;

@@ -22,6 +22,7 @@ mod inspect;
 mod long_waits;
 mod metrics;
 mod multi;
+mod progress;
 mod quorum;
 mod reasons;
 mod shared;
