@@ -9,6 +9,8 @@ use crate::error::{Unavailable, UnavailableReason};
 use crate::lock::{LockOptions, Locks};
 use crate::store::unreliable::{Fate, Fault, Op, Request, UnreliableStore};
 
+mod progress;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 fn add_one(count: Option<i64>) -> i64 {

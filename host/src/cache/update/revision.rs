@@ -23,6 +23,10 @@ use crate::lock::LockHolder;
 use crate::store::{LockKeys, Replacement, Reply, SwapRequest, Token, Ttl};
 use crate::util::backoff::{conflict_pause, random};
 
+/// How many conflicts of an update have only the shortest pause. The winner is often done by then. A long pause would leave the entry
+/// idle while the time of the caller, and of all behind it, runs out.
+const QUICK_RETRIES: u32 = 2;
+
 /// `change` of the contract.
 #[derive(Debug, Clone)]
 #[allow(missing_docs, reason = "the WIT documents each case under the same name")]
@@ -151,7 +155,21 @@ impl Revision {
     }
 
     /// The same, where a new value also needs this hold.
-    async fn attempt_under(
+    fn attempt_under(
+        &self,
+        hold: Option<Hold<'_>>,
+        change: CborChange,
+        expire: Option<Duration>,
+        tags: &[String],
+    ) -> impl Future<Output = Result<Option<Committed>, Error>> {
+        self.write(hold, change, expire, tags).inspect(|outcome| {
+            if !matches!(outcome, Ok(None)) {
+                self.turn.iter().for_each(KeyTurn::finish);
+            }
+        })
+    }
+
+    async fn write(
         &self,
         hold: Option<Hold<'_>>,
         change: CborChange,
@@ -263,7 +281,9 @@ impl Revision {
         // The next read may need the memory.
         self.seen.stored = None;
         self.turn.iter().for_each(KeyTurn::count_attempt);
-        sleep(conflict_pause(self.conflicts, self.seen.at.elapsed(), random()).min(left)).await;
+        let (conflicts, took) =
+            if self.conflicts <= QUICK_RETRIES { (0, Duration::ZERO) } else { (self.conflicts, self.seen.at.elapsed()) };
+        sleep(conflict_pause(conflicts, took, random()).min(left)).await;
         let (value, seen) = Seen::read(&self.cache, &self.key).await.map_err(Error::not_written)?;
         self.seen = seen;
         Ok(value)

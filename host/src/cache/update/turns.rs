@@ -2,17 +2,22 @@
 //!
 //! A turn only saves work: the store decides each write. So a caller that stands still cannot hold up the others. They leave its queue,
 //! and form a new one.
+//!
+//! The oldest waiter is next, but it also has the least time left. In a long queue, each caller would be dropped in the middle of its
+//! turn. A caller that leaves unfinished therefore shows how long callers stay, and waiters just below that age are passed over. Those
+//! that outlive the age are first again, so a wrong guess costs them only a few turns.
 
-use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use foldhash::HashMap;
-use tokio::sync::Semaphore;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock::after;
+use crate::util::lock;
 
 /// How often a waiter checks that its queue moves. It is longer than any pause between two attempts.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -25,23 +30,47 @@ pub(in crate::cache) struct KeyTurns(Arc<Mutex<HashMap<Arc<str>, Weak<Queue>>>>)
 struct Queue {
     all: KeyTurns,
     key: Arc<str>,
-    /// Closed when the waiters leave.
-    turn: Semaphore,
+    order: Mutex<Order>,
     attempts: AtomicU64,
 }
 
-/// A caller's turn on an entry, until it is dropped.
+/// When a caller came, and a number that tells it from others.
+type Place = (Instant, u64);
+
+#[derive(Debug, Default)]
+struct Order {
+    /// Who has the turn, and since when.
+    holder: Option<(Place, Instant)>,
+    waiters: BTreeMap<Place, oneshot::Sender<()>>,
+    next_number: u64,
+    /// Set when the waiters leave.
+    is_closed: bool,
+    /// The age of the last caller that has left unfinished.
+    leaving_age: Option<Duration>,
+    /// The length of the last turn that was finished.
+    turn_time: Option<Duration>,
+}
+
+/// A caller's place in a queue, and then its turn on the entry, until it is dropped.
 #[derive(Debug)]
-pub(super) struct KeyTurn(Arc<Queue>);
+pub(super) struct KeyTurn {
+    queue: Arc<Queue>,
+    place: Place,
+    is_finished: AtomicBool,
+}
 
 impl KeyTurns {
     /// `None` if the deadline comes first.
     pub(super) async fn take(&self, key: &str, deadline: Instant) -> Option<KeyTurn> {
+        let came = Instant::now();
         loop {
             let queue = self.queue_of(key);
+            let Some((place, call)) = lock(&queue.order).join(came) else { continue };
+            let turn = KeyTurn { queue, place, is_finished: AtomicBool::new(false) };
+            let Some(call) = call else { return Some(turn) };
             // Boxed, so that calls that need not wait stay small.
-            if queue.turn.forget_permits(1) == 1 || Box::pin(queue.wait(deadline)).await? {
-                return Some(KeyTurn(queue));
+            if Box::pin(turn.queue.wait(call, deadline)).await? {
+                return Some(turn);
             }
         }
     }
@@ -51,7 +80,7 @@ impl KeyTurns {
         if let Some(queue) = queues.get(key).and_then(Weak::upgrade) {
             return queue;
         }
-        let queue = Arc::new(Queue { all: self.clone(), key: key.into(), turn: Semaphore::new(1), attempts: AtomicU64::new(0) });
+        let queue = Arc::new(Queue { all: self.clone(), key: key.into(), order: Mutex::default(), attempts: AtomicU64::new(0) });
         queues.insert(Arc::clone(&queue.key), Arc::downgrade(&queue));
         queue
     }
@@ -68,17 +97,19 @@ impl KeyTurns {
 
 impl Queue {
     /// True for the turn, false if the waiters leave, and `None` at the deadline.
-    async fn wait(&self, deadline: Instant) -> Option<bool> {
-        let (mut place, first) = (pin!(self.turn.acquire()), self.attempts.load(Relaxed));
+    async fn wait(&self, mut call: oneshot::Receiver<()>, deadline: Instant) -> Option<bool> {
+        let first = self.attempts.load(Relaxed);
         loop {
             let (attempts, check) = (self.attempts.load(Relaxed), after(Instant::now(), PATIENCE));
-            if let Ok(turn) = timeout_at(check.min(deadline), &mut place).await {
-                return Some(turn.map(tokio::sync::SemaphorePermit::forget).is_ok());
+            if let Ok(turn) = timeout_at(check.min(deadline), &mut call).await {
+                return Some(turn.is_ok());
             }
             // Callers with a short deadline also have to get past a queue that stands still.
             if self.attempts.load(Relaxed) == attempts && (check <= deadline || attempts == first) {
                 self.unlist();
-                self.turn.close();
+                let waiters = lock(&self.order).close();
+                // This wakes them, so it is not done under the mutex.
+                drop(waiters);
             }
             if deadline <= check {
                 return None;
@@ -100,15 +131,72 @@ impl Drop for Queue {
     }
 }
 
+impl Order {
+    /// Returns the caller's place, and its call if it has to wait. `None` if the queue is closed.
+    fn join(&mut self, came: Instant) -> Option<(Place, Option<oneshot::Receiver<()>>)> {
+        if self.is_closed {
+            return None;
+        }
+        let place = (came, self.next_number);
+        self.next_number = self.next_number.wrapping_add(1);
+        if self.holder.is_none() {
+            self.holder = Some((place, came));
+            return Some((place, None));
+        }
+        let (sender, call) = oneshot::channel();
+        self.waiters.insert(place, sender);
+        Some((place, Some(call)))
+    }
+
+    /// Returns the waiter that gets the turn.
+    fn leave(&mut self, place: Place, is_finished: bool, now: Instant) -> Option<oneshot::Sender<()>> {
+        self.waiters.remove(&place);
+        if !is_finished {
+            self.leaving_age = Some(now.saturating_duration_since(place.0));
+        }
+        let (_, since) = self.holder.take_if(|(holder, _)| *holder == place)?;
+        if is_finished {
+            self.turn_time = Some(now.saturating_duration_since(since));
+        }
+        let next = self.next(now)?;
+        self.holder = Some((next, now));
+        self.waiters.remove(&next)
+    }
+
+    /// The oldest waiter that seems to have time for its turn, or else the oldest.
+    fn next(&self, now: Instant) -> Option<Place> {
+        let oldest = *self.waiters.keys().next()?;
+        let with_time = self.leaving_age.filter(|age| now.saturating_duration_since(oldest.0) <= *age).and_then(|age| {
+            let needed = self.turn_time.map_or(Duration::MAX, |time| time.saturating_mul(2)).min(age / 2);
+            self.waiters.range((now.checked_sub(age.saturating_sub(needed))?, 0)..).next()
+        });
+        Some(with_time.map_or(oldest, |(place, _)| *place))
+    }
+
+    fn close(&mut self) -> BTreeMap<Place, oneshot::Sender<()>> {
+        self.is_closed = true;
+        std::mem::take(&mut self.waiters)
+    }
+}
+
 impl KeyTurn {
     /// Shows the waiters that their queue moves.
     pub(super) fn count_attempt(&self) {
-        self.0.attempts.fetch_add(1, Relaxed);
+        self.queue.attempts.fetch_add(1, Relaxed);
+    }
+
+    /// Records that the caller has had enough time.
+    pub(super) fn finish(&self) {
+        self.is_finished.store(true, Relaxed);
     }
 }
 
 impl Drop for KeyTurn {
     fn drop(&mut self) {
-        self.0.turn.add_permits(1);
+        let next = lock(&self.queue.order).leave(self.place, *self.is_finished.get_mut(), Instant::now());
+        if let Some(next) = next {
+            // A waiter that is leaving passes the turn on itself.
+            let _ = next.send(());
+        }
     }
 }
