@@ -119,6 +119,19 @@ async fn late_pending_fill_keeps_its_claim_while_its_runtime_computes_others() {
     assert!(is_claimed(&store).await);
 }
 
+#[test]
+fn increment_does_not_follow_a_leader_of_another_runtime() {
+    let cache = open(&Arc::default());
+    let [idle, other] = [(); 2].map(|()| tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
+    let turn = other.block_on(contract::revise(&cache, "a", None)).unwrap();
+    let [mut first, mut second] = [(); 2].map(|()| Box::pin(cache.increment("a", 1, Some(60 * SECOND))));
+    assert!(idle.block_on(poll_immediate(&mut first)).is_none() && other.block_on(poll_immediate(&mut second)).is_none());
+    drop(turn);
+    idle.block_on(poll_immediate(first));
+    drop(idle);
+    assert_eq!(other.block_on(second), Ok(2));
+}
+
 #[tokio::test(start_paused = true)]
 async fn follower_of_an_increment_gives_up_if_its_leader_stands_still() {
     let (store, began) = (Arc::new(UnreliableStore::default()), Instant::now());

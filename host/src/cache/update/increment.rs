@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 use futures_util::FutureExt as _;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, Id};
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
@@ -23,6 +23,7 @@ use crate::cache::{Cache, Key};
 use crate::clock::{MAX_TIME, Millis};
 use crate::envelope::{Envelope, HEADER, StageId};
 use crate::error::{Error, Unavailable, UnavailableReason};
+use crate::store::home::is_lasting;
 use crate::store::{AddRequest, Reply};
 
 /// The script refuses numbers from this size on.
@@ -54,6 +55,7 @@ enum Way {
 struct Waiter {
     cache: Cache,
     by: i64,
+    runtime: Option<Id>,
     answer: oneshot::Sender<Attempt>,
 }
 
@@ -215,7 +217,12 @@ impl Increment {
         let Some(list) = lists.by_entry.get_mut(&(Arc::clone(&self.key), way)).filter(|_| fits(&total)) else {
             return (total, Vec::new());
         };
-        let follows = |_: &u64, Waiter { cache, by, .. }: &mut Waiter| {
+        let own_runtime = program_runtime();
+        let follows = |_: &u64, Waiter { cache, by, runtime, .. }: &mut Waiter| {
+            // The leader's runtime may end or idle before it has answered.
+            if own_runtime.zip(*runtime).is_some_and(|(own, other)| own != other) {
+                return false;
+            }
             let more = total.checked_add(*by).filter(|more| fits(more) && cache.writes_like(&self.cache));
             more.filter(|_| cache.may_write(self.key.len() + COUNTER_BYTES)).inspect(|more| total = *more).is_some()
         };
@@ -231,6 +238,11 @@ impl Increment {
         let why = UnavailableReason::Disconnected("the task that sent the increment has ended, or stands still".to_owned());
         Unavailable { store: self.cache.inner.store.free.address().to_owned(), why }.into()
     }
+}
+
+/// The caller's runtime, unless it is one of the library's.
+fn program_runtime() -> Option<Id> {
+    Handle::try_current().ok().map(|runtime| runtime.id()).filter(|id| !is_lasting(*id))
 }
 
 /// Gives each follower its sum, and returns that of the leader, which comes first.
@@ -250,7 +262,8 @@ fn answer(followers: Vec<Waiter>, mut attempt: Attempt) -> Attempt {
 impl<'a> QueueEntry<'a> {
     fn new(increment: &'a Increment, way: Way) -> (Self, oneshot::Receiver<Attempt>) {
         let ((answer, receiver), mut lists) = (oneshot::channel(), increment.lists());
-        let (number, waiter) = (lists.next_number, Waiter { cache: increment.cache.clone(), by: increment.by, answer });
+        let (number, waiter) =
+            (lists.next_number, Waiter { cache: increment.cache.clone(), by: increment.by, runtime: program_runtime(), answer });
         lists.next_number = number.wrapping_add(1);
         lists.by_entry.entry((Arc::clone(&increment.key), way)).or_default().insert(number, waiter);
         (Self { increment, way, number }, receiver)
