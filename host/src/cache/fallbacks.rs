@@ -36,6 +36,7 @@ pub(super) struct Warnings {
     unreadable: RateLimit,
     not_stored: RateLimit,
     late: RateLimit,
+    overdue: RateLimit,
     expired: RateLimit,
     pub(super) long_waits: MentionedNames,
     /// The buckets of which the log has said that they leave out a compressor.
@@ -127,6 +128,21 @@ impl Cache {
         Fallback::ExpiredClaim.count();
         if let Some(claims) = self.inner.warnings.expired.record() {
             tracing::warn!(tenant = self.tenant(), cache = self.name(), claims, why, "a claim has expired, so {effect}");
+        }
+    }
+
+    /// `key` is the caller's.
+    pub(super) fn count_overdue(&self, key: &str) {
+        Fallback::MaxWait.count();
+        if let Some(values) = self.inner.warnings.overdue.record() {
+            let (tenant, cache) = (self.tenant(), self.name());
+            tracing::warn!(
+                tenant,
+                cache,
+                key,
+                values,
+                "another caller's computation takes longer than `max_wait`: computing the value here, without storing it"
+            );
         }
     }
 

@@ -38,7 +38,8 @@ impl Cache {
         let claimant = Claimant { cache: self, memory: None, patience: Duration::ZERO, invalidated: None };
         match claimant.claim(&key, Question { early: u64::MAX, ..Question::default() }).await? {
             ClaimReply::Claimed(lease) => {
-                Ok(Some(Vacancy::new(self.clone(), lease, &self.hold_tags(&self.inner.store).await?).begun_at(began)))
+                let tags = self.hold_tags(&self.inner.store).await?;
+                Ok(Some(Vacancy::new(self.clone(), lease, &tags, self.inner.ongoing.in_process.now()).begun_at(began)))
             }
             _ => Ok(None),
         }

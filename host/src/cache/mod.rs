@@ -189,6 +189,7 @@ struct Inner {
     metrics: Arc<Metrics>,
     expiry: Expiry,
     rate: RateSetting,
+    max_wait: Option<Duration>,
     update_timeout: Duration,
     fills_in_background: bool,
     pending_claims: PendingClaims,
@@ -359,6 +360,7 @@ impl Caches {
             metrics: self.metrics.of(name),
             expiry: settings.expiry,
             rate: settings.rate,
+            max_wait: settings.max_wait,
             update_timeout: settings.update_timeout,
             fills_in_background: settings.fills_in_background,
             pending_claims,
@@ -540,4 +542,4 @@ impl fmt::Debug for Cache {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -25,6 +25,7 @@ pub(super) struct Policy<'a> {
 pub(super) struct ResolvedSettings<'a> {
     pub(super) expiry: Expiry,
     pub(super) rate: RateSetting,
+    pub(super) max_wait: Option<Duration>,
     pub(super) update_timeout: Duration,
     pub(super) fills_in_background: bool,
     pub(super) near: bool,
@@ -83,6 +84,8 @@ impl<'a> Policy<'a> {
         let max = max.map(|time| Millis::new("max-expire", time)).transpose()?;
         let lifetimes = Expiry { default, pinned: self.pins(Pinned::Expire), max, rules };
         lifetimes.exact_lifetime(None)?;
+        let max_wait = self.complete(own, |it| it.max_wait).flatten();
+        max_wait.map(|time| Millis::new("max-wait", time)).transpose()?;
         let rate = self.get(|it| it.rate);
         rate.map(Rate::check).transpose()?;
         let stage = |kind| {
@@ -91,6 +94,7 @@ impl<'a> Policy<'a> {
         Ok(ResolvedSettings {
             expiry: lifetimes,
             rate: RateSetting { default: rate, is_pinned: self.pins(Pinned::Rate) },
+            max_wait,
             update_timeout: self.complete(own, |it| it.update_timeout).unwrap_or(UPDATE_TIMEOUT),
             fills_in_background: self.complete(own, |it| it.fill_in_background).unwrap_or(false),
             near,

@@ -65,6 +65,7 @@ pub struct CacheSettings {
     pub(crate) stale_copies: Option<Duration>,
     pub(crate) soft_timeout: Option<Duration>,
     pub(crate) refresh_timeout: Option<Duration>,
+    pub(crate) max_wait: Option<Option<Duration>>,
     pub(crate) update_timeout: Option<Duration>,
     pub(crate) rate: Option<Rate>,
     pub(crate) limits: Option<CacheLimits>,
@@ -291,6 +292,15 @@ impl CacheSettings {
         Self { refresh_timeout: Some(most), ..self }
     }
 
+    /// How long a caller waits for another caller's computation, from 1 ms. It then computes the value itself, once for all callers
+    /// that wait in its process, and does not store it. `None`, the default: a computation that hangs blocks its entry everywhere.
+    ///
+    /// Choose a time above that of the slowest healthy computation. It applies to the same callers as
+    /// [`compute_without_store`](Self::compute_without_store).
+    pub fn max_wait(self, most: impl Into<Option<Duration>>) -> Self {
+        Self { max_wait: Some(most.into()), ..self }
+    }
+
     /// How long an [update](Cache::update) waits for its turn and begins new attempts. 10 seconds by default.
     pub fn update_timeout(self, most: Duration) -> Self {
         Self { update_timeout: Some(most), ..self }
@@ -346,6 +356,7 @@ impl CacheSettings {
             stale_copies: self.stale_copies.or(earlier.stale_copies),
             soft_timeout: self.soft_timeout.or(earlier.soft_timeout),
             refresh_timeout: self.refresh_timeout.or(earlier.refresh_timeout),
+            max_wait: self.max_wait.or(earlier.max_wait),
             update_timeout: self.update_timeout.or(earlier.update_timeout),
             rate: self.rate.or(earlier.rate),
             limits: self.limits.or(earlier.limits),

@@ -72,6 +72,7 @@ pub(super) fn settings_of_one(own: &OwnCache, cache: &file::Cache) -> Result<Cac
     let own = OwnCache {
         expire: own.expire.or(all.expire),
         max_expire: own.max_expire.or(all.max_expire),
+        max_wait: own.max_wait.or(all.max_wait),
         jitter: own.jitter.or(all.jitter),
         pin: own.pin.clone().or(all.pin),
         herd: own.herd.or(enveloped.herd),
@@ -119,6 +120,7 @@ fn settings(cache: &file::Cache) -> OwnCache {
         herd: cache.herd,
         expire: cache.expire,
         max_expire: cache.max_expire,
+        max_wait: cache.max_wait,
         jitter: cache.jitter,
         refresh_ahead: cache.refresh_ahead,
         stale_if_error: cache.stale_if_error,
@@ -161,6 +163,7 @@ fn convert(given: &OwnCache) -> CacheSettings {
     let settings = CacheSettings {
         expire: time(given.expire),
         max_expire: time(given.max_expire),
+        max_wait: time(given.max_wait),
         herd: given.herd.map(|given| given.0.map(herd)),
         near: given.near,
         identity: stage(&given.identity),

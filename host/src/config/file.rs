@@ -169,6 +169,8 @@ pub(super) struct Cache {
     pub(super) soft_timeout: Option<Time>,
     /// How long a refresh in the background can take.
     pub(super) refresh_timeout: Option<Time>,
+    /// How long a reader waits for another one's computation, before it computes the value for its own process. By default there is no limit.
+    pub(super) max_wait: Option<OrNone<Time>>,
     /// How long an update waits for its turn and begins new attempts.
     pub(super) update_timeout: Option<Time>,
     /// Earlier serializers whose entries are still read. New entries are written with `serializer`.
@@ -208,6 +210,7 @@ pub(super) struct OwnCache {
     pub(super) herd: Option<OrNone<Herd>>,
     pub(super) expire: Option<OrNone<Time>>,
     pub(super) max_expire: Option<OrNone<Time>>,
+    pub(super) max_wait: Option<OrNone<Time>>,
     pub(super) jitter: Option<u8>,
     pub(super) refresh_ahead: Option<u16>,
     pub(super) stale_if_error: Option<OrNone<Time>>,

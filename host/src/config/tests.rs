@@ -35,6 +35,7 @@ fn config_sample_shows_the_defaults() {
         "herd",
         "expire",
         "max_expire",
+        "max_wait",
         "stale_if_error",
         "failures",
         "identity",
@@ -269,6 +270,19 @@ fn config_has_guests_with_their_own_policies() {
     assert_eq!((limits.output, limits.write_bytes, limits.lock_names), (1024, Some(2048), 5));
     assert_eq!(policy.reuse, 100);
     assert_eq!((limits.max_lease, limits.min_retry), (Duration::from_hours(1), Duration::from_secs(1)));
+}
+
+#[tokio::test]
+async fn config_max_wait_is_inherited_replaced_or_lifted() {
+    let text = "version = 1\ncache.max_wait = '9s'\ncaches = { a = {}, b.max_wait = '2s', c.max_wait = 'none' }";
+    let runtime = Config::parse(text).unwrap().into_builder_in_memory().pooled_instances(0).build().await.unwrap();
+    tokio::time::pause();
+    for (name, seconds) in [("a", 9), ("b", 2), ("c", 60), ("other", 9)] {
+        let (cache, began) = (runtime.caches().cache(name).open().unwrap(), tokio::time::Instant::now());
+        let _vacancy = cache.lookup::<u8>("key", Duration::ZERO).await.unwrap();
+        _ = tokio::time::timeout(Duration::from_mins(1), cache.get_or_insert_with("key", || async { 1 })).await;
+        assert_eq!(began.elapsed().as_secs(), seconds, "{name}");
+    }
 }
 
 #[tokio::test]

@@ -238,6 +238,7 @@ impl ResponseStore {
         if served == 0 {
             return false;
         }
+        claim.vacancy.note_older_data();
         let pause = millis(RETRY_TIME);
         let due = if fresh > 0 { fresh } else { pause.min(served) };
         let head = StoredHead { retry_at: now.saturating_add(if has_failed { pause } else { 0 }), ..head.clone() };

@@ -25,6 +25,7 @@ mod freshness;
 mod invalidation;
 mod keys;
 mod outages;
+mod progress;
 mod requests;
 mod sharing;
 mod stale;

@@ -114,6 +114,15 @@ pub trait EntryStore: Send + Sync {
     /// event may have been missed. On return the subscription is active. All watches of one entry in a process share one subscription.
     fn watch_entry<'a>(&'a self, key: &'a str) -> Reply<'a, Watch>;
 
+    /// Tells the watches of an entry that a computation was in vain, and returns about how many there are in all processes.
+    /// The processes then take turns on its claim. Repeating it is harmless.
+    ///
+    /// The default is 0, with which the fastest process gets each claim.
+    fn announce_step_back<'a>(&'a self, key: &'a str) -> Reply<'a, usize> {
+        let _ = key;
+        Box::pin(async { Ok(0) })
+    }
+
     /// The remaining time to live of an entry, and the tags on which it depends. [`Ttl::Absent`] for a placeholder or failure.
     fn left<'a>(&'a self, key: &'a str) -> Reply<'a, (Ttl, Vec<Tag>)>;
 

@@ -33,6 +33,8 @@ pub(crate) enum WatchEvent {
         token: Token,
         fence: u64,
     },
+    /// See [`EntryStore::announce_step_back`](super::EntryStore::announce_step_back).
+    SteppedBack,
 }
 
 /// A subscription to one lock or entry. It ends when dropped.
@@ -44,7 +46,6 @@ pub struct Watch {
 
 enum Source {
     Notifications(UnboundedReceiver<Notification>),
-    #[cfg(feature = "redis")]
     Events(UnboundedReceiver<WatchEvent>),
 }
 
@@ -56,7 +57,6 @@ impl Watch {
     }
 
     /// The same for a store that has more events.
-    #[cfg(feature = "redis")]
     pub(super) fn of_events(events: UnboundedReceiver<WatchEvent>, subscription: Box<dyn Send + Sync>) -> Self {
         Self { source: Source::Events(events), over: false, _subscription: subscription }
     }
@@ -67,7 +67,7 @@ impl Watch {
             match self.next_event().await {
                 WatchEvent::Notified(notification) => return notification,
                 WatchEvent::GrantedInFull { token, fence } => return Notification::Granted { token, fence },
-                WatchEvent::Called(_) => {}
+                WatchEvent::Called(_) | WatchEvent::SteppedBack => {}
             }
         }
     }
@@ -76,7 +76,6 @@ impl Watch {
     pub(crate) async fn next_event(&mut self) -> WatchEvent {
         let event = match &mut self.source {
             Source::Notifications(notifications) => notifications.recv().await.map(WatchEvent::Notified),
-            #[cfg(feature = "redis")]
             Source::Events(events) => events.recv().await,
         };
         match event {

@@ -1,6 +1,7 @@
 //! A store that fails on purpose, to test what programs do then.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -92,7 +93,7 @@ pub enum Fate {
 /// # Ok(()) }
 /// ```
 pub struct UnreliableStore {
-    pub(crate) inner: MemoryStore,
+    pub(crate) inner: Arc<MemoryStore>,
     requests: AtomicU64,
     fate: Box<dyn Fn(u64, Request) -> Fate + Send + Sync>,
     #[cfg(test)]
@@ -105,7 +106,7 @@ impl UnreliableStore {
     /// It can be called on the thread that renews all leases, so it must not block: return [`Fate::Late`] for a delay.
     pub fn new(fate: impl Fn(u64, Request) -> Fate + Send + Sync + 'static) -> Self {
         Self {
-            inner: MemoryStore::new(),
+            inner: Arc::new(MemoryStore::new()),
             requests: AtomicU64::new(0),
             fate: Box::new(fate),
             #[cfg(test)]
@@ -323,6 +324,11 @@ impl EntryStore for UnreliableStore {
         OtherWrite delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64;
     }
 
+    // It has no fate, so that the numbers of a test's requests do not depend on timing.
+    fn announce_step_back<'a>(&'a self, key: &'a str) -> Reply<'a, usize> {
+        self.inner.announce_step_back(key)
+    }
+
     fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
         Box::pin(async move {
             let filled = self.send(Op::Fill, self.inner.fill(requests), None).await;
@@ -333,7 +339,7 @@ impl EntryStore for UnreliableStore {
     }
 
     #[cfg(test)]
-    fn track(&self, _: &str, listener: std::sync::Arc<dyn super::InvalidationListener>) -> Option<super::Tracking> {
+    fn track(&self, _: &str, listener: Arc<dyn super::InvalidationListener>) -> Option<super::Tracking> {
         Some(self.faults.track(listener))
     }
 }
@@ -341,8 +347,6 @@ impl EntryStore for UnreliableStore {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use std::sync::Arc;
 
     use super::*;
     use crate::lock::Locks;

@@ -32,6 +32,8 @@ pub(crate) enum Fallback {
     CachePoll,
     /// A value was computed without the store.
     ComputeWithoutStore,
+    /// A caller computed a value itself, because it had waited for `max_wait`.
+    MaxWait,
     /// A computed value was returned, but could not be stored.
     NotStored,
     /// The lease of a claim ended before its caller was done.
@@ -58,6 +60,7 @@ impl Fallback {
             Self::LockPoll => "lock_poll",
             Self::CachePoll => "cache_poll",
             Self::ComputeWithoutStore => "compute_without_store",
+            Self::MaxWait => "max_wait",
             Self::NotStored => "not_stored",
             Self::ExpiredClaim => "expired_claim",
             Self::UnreadableEntry => "unreadable_entry",

@@ -14,7 +14,7 @@ use crate::cache::metrics::Operation;
 use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::pipeline::EncodedValue;
 use crate::cache::tags::{TagPreconditions, TagSnapshot};
-use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache};
+use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{Millis, millis};
 use crate::envelope::{Digests, Envelope, Tag};
 use crate::error::Error;
@@ -31,7 +31,7 @@ pub(in crate::cache) struct Answer<'a> {
 
 #[derive(Clone, Copy)]
 pub(in crate::cache) enum AnsweredClaim<'a> {
-    OfLookup(&'a ClaimLease, &'a TagPreconditions),
+    OfLookup(&'a ClaimLease, &'a Vacancy),
     OfGet(&'a PendingClaim),
     /// A plain set, which shares the request of the answers in its call.
     None,
@@ -78,6 +78,7 @@ impl Cache {
                 answers.extract_if(.., |answer| !answer.claim.preconditions().hold(options.tags, snapshot, &others));
             // The next caller computes these values from the present data.
             outdated.extend(invalidated.map(|answer| async move {
+                answer.voided().await;
                 *answer.result = self.abandon(&answer).await.map(|_| false).inspect(|_| self.end_claim(&answer, false));
             }));
             tags = Arc::clone(&snapshot.tags);
@@ -163,6 +164,7 @@ impl Cache {
                     self.end_claim(answer, true);
                 }
                 Ok(false) => refused.push(async move {
+                    answer.voided().await;
                     // An update of the stale value leaves the claim in the entry.
                     let lease = answer.claim.lease();
                     if lease.is_none_or(|lease| lease.stale.is_some()) && self.abandon(answer).await.is_err() {
@@ -199,6 +201,14 @@ impl Cache {
     }
 }
 
+impl Answer<'_> {
+    async fn voided(&self) {
+        if let AnsweredClaim::OfLookup(_, vacancy) = self.claim {
+            vacancy.voided(&self.payload).await;
+        }
+    }
+}
+
 impl<'a> AnsweredClaim<'a> {
     fn lease(self) -> Option<&'a ClaimLease> {
         if let Self::OfLookup(lease, _) = self { Some(lease) } else { None }
@@ -206,7 +216,7 @@ impl<'a> AnsweredClaim<'a> {
 
     fn preconditions(self) -> &'a TagPreconditions {
         match self {
-            Self::OfLookup(_, preconditions) | Self::OfGet(PendingClaim { preconditions, .. }) => preconditions,
+            Self::OfLookup(_, Vacancy { preconditions, .. }) | Self::OfGet(PendingClaim { preconditions, .. }) => preconditions,
             Self::None => const { &TagPreconditions { began: None, known: Vec::new() } },
         }
     }

@@ -7,13 +7,23 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use foldhash::HashMap;
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
 
-use super::record::{ComputeOutcome, Id, News, Record, Wants};
-use crate::store::{Entry, FillRequest, SwapRequest, Watch};
+use super::record::{ComputeOutcome, Id, Moment, News, Record, Wants};
+use crate::clock::after;
+use crate::envelope::Claim;
+use crate::store::{Entry, FillRequest, SwapRequest};
 use crate::util::lock;
+
+/// How long the waiters leave the next computation to the one that was chosen for it. Its future may not be polled any longer.
+pub(super) const CHOSEN_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// After this many times `max_wait`, a stand-in counts as hung too. With fewer, a source that is only slow would get several.
+const STAND_IN_WAITS: u32 = 10;
 
 /// The records of all caches of one store, by the store's keys. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -24,7 +34,7 @@ struct Inner {
     records: Mutex<HashMap<Arc<str>, Record>>,
     /// The number of records, to skip the lock if there are none.
     count: AtomicUsize,
-    next_id: AtomicU64,
+    next_moment: AtomicU64,
 }
 
 /// A caller's place in a record, as its computation or as a waiter. Dropping it passes the caller's duties to the next waiter.
@@ -35,9 +45,6 @@ pub(in crate::cache) struct Place {
     pub(in crate::cache) key: Arc<str>,
     pub(super) id: Id,
 }
-
-/// A poller's subscription to an entry, which stays for the next poller.
-pub(super) struct Subscription<'a>(pub(super) &'a Place, pub(super) Option<Watch>);
 
 /// Invalidates the computations of entries when a write begins, and again when this is dropped, after the write. Their results
 /// are still given to callers that wait already, but to no later ones.
@@ -78,33 +85,62 @@ impl Keyed for FillRequest {
 }
 
 impl InProcess {
+    /// For a call that begins now. Every computation from this moment on begins after the call.
+    pub(in crate::cache) fn now(&self) -> Moment {
+        self.0.next_moment.load(Ordering::SeqCst)
+    }
+
+    fn next_moment(&self) -> Moment {
+        self.0.next_moment.fetch_add(1, Ordering::SeqCst)
+    }
+
     /// A place that waits for nobody, and for which nobody waits.
     pub(in crate::cache) fn place(&self, key: impl Into<Arc<str>>) -> Place {
-        Place { in_process: self.clone(), key: key.into(), id: self.0.next_id.fetch_add(1, Ordering::Relaxed) }
+        self.place_of(key, self.now())
+    }
+
+    /// The same for a call that began earlier.
+    pub(super) fn place_of(&self, key: impl Into<Arc<str>>, call: Moment) -> Place {
+        Place { in_process: self.clone(), key: key.into(), id: Id { call, own: self.next_moment() } }
     }
 
     /// Begins to compute an entry that this process has claimed in the store.
-    pub(super) fn begin(&self, key: Arc<str>) -> Place {
-        let place = self.place(key);
-        place.change(|record| record.computation = Some(place.id));
+    pub(super) fn begin(&self, key: Arc<str>, claim: Claim, call: Moment) -> Place {
+        let place = self.place_of(key, call);
+        place.change(|record| record.begin_claimed(place.id, claim));
         place
     }
 
     /// Begins to compute an entry, or else to wait for the caller that does.
-    pub(in crate::cache) fn try_begin(&self, key: &str) -> Result<Place, Place> {
-        let place = self.place(key);
-        let running = place.change(|record| {
-            let running = Some(*record.computation.get_or_insert(place.id)).filter(|running| *running != place.id);
-            running.inspect(|running| record.join(place.id, Wants::Computation(*running)))
+    pub(in crate::cache) fn try_begin(&self, key: &str, call: Moment) -> Result<Place, Place> {
+        let place = self.place_of(key, call);
+        let has_begun = place.change(|record| {
+            match record.computation {
+                Some(running) => record.join(place.id, Wants::Computation(running)),
+                None => record.begin(place.id),
+            }
+            record.computation == Some(place.id)
         });
-        if running.is_none() { Ok(place) } else { Err(place) }
+        if has_begun { Ok(place) } else { Err(place) }
+    }
+
+    /// See [`Record::begin_stand_in`].
+    pub(in crate::cache) fn try_stand_in(&self, key: &str, call: Moment, max_wait: Duration) -> Option<Place> {
+        let (place, now) = (self.place_of(key, call), Instant::now());
+        let until = after(now, max_wait.saturating_mul(STAND_IN_WAITS));
+        place.change(|record| record.begin_stand_in(place.id, now, until)).then_some(place)
     }
 
     /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
-    pub(in crate::cache) fn listen(&self, key: &str) -> Place {
-        let place = self.place(key);
+    pub(in crate::cache) fn listen(&self, key: &str, call: Moment) -> Place {
+        let place = self.place_of(key, call);
         place.change(|record| record.join(place.id, Wants::SharedResult));
         place
+    }
+
+    /// See [`Record::is_claim_taken_in_turns`].
+    pub(in crate::cache) fn is_claim_taken_in_turns(&self, key: &str, is_new: bool) -> bool {
+        !self.is_empty() && lock(&self.0.records).get(key).is_some_and(|record| record.is_claim_taken_in_turns(is_new))
     }
 
     /// Records a pending fill of all these entries, unless one of them has one.
@@ -187,6 +223,37 @@ impl Place {
         poll_fn(|context| self.change(|record| record.news(self.id, context.waker())).map_or(Poll::Pending, Poll::Ready))
     }
 
+    /// Waits for a computation in this process. `None` if this caller is to try the next one.
+    pub(in crate::cache) async fn outcome(&self) -> Option<ComputeOutcome> {
+        let is_vacant = || self.change(|record| record.wants(self.id) == Some(Wants::NextComputation));
+        let stays_vacant = async {
+            loop {
+                // The wait for news has left the waker.
+                poll_fn(|_| if is_vacant() { Poll::Ready(()) } else { Poll::Pending }).await;
+                if Handle::try_current().is_ok() {
+                    sleep(CHOSEN_TIMEOUT).await;
+                }
+                if is_vacant() {
+                    return None;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            news = self.news() => news.into_shared(),
+            none = stays_vacant => none,
+        }
+    }
+
+    /// See [`Record::computes_for`].
+    pub(in crate::cache) fn is_computed_for(&self) -> bool {
+        self.change(|record| record.computes_for(self.id))
+    }
+
+    pub(super) fn next_moment(&self) -> Moment {
+        self.in_process.next_moment()
+    }
+
     /// Ends the computation. The callers that wait for it without the store get the result, and later callers do not.
     pub(super) fn finish(&self, outcome: Option<ComputeOutcome>) {
         self.change(|record| record.end_computation(self.id, outcome));
@@ -196,14 +263,6 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.change(|record| record.leave(self.id));
-    }
-}
-
-impl Drop for Subscription<'_> {
-    fn drop(&mut self) {
-        if let Some(watch) = self.1.take() {
-            self.0.change(|record| record.flight.subscription.replace(watch));
-        }
     }
 }
 
@@ -246,11 +305,11 @@ mod tests {
         /// Returns the right to compute an entry, or the result of the caller that has it.
         async fn join(&self, key: &str) -> Result<Place, ComputeOutcome> {
             loop {
-                let waiter = match self.try_begin(key) {
+                let waiter = match self.try_begin(key, self.now()) {
                     Ok(permit) => return Ok(permit),
                     Err(waiter) => waiter,
                 };
-                if let News::Shared(outcome) = waiter.news().await {
+                if let Some(outcome) = waiter.outcome().await {
                     return Err(outcome);
                 }
             }
@@ -281,16 +340,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn dropped_computation_passes_to_the_next_waiter() {
+    async fn dropped_computation_passes_to_the_newest_waiter() {
         let all = InProcess::default();
         let permit = all.join("a").await.unwrap();
         let (mut one, mut other) = (Box::pin(all.join("a")), Box::pin(all.join("a")));
         assert!((&mut one).now_or_never().is_none() && (&mut other).now_or_never().is_none());
         drop(permit);
-        let next = one.await.unwrap();
-        assert!((&mut other).now_or_never().is_none());
+        assert!((&mut one).now_or_never().is_none());
+        let next = other.await.unwrap();
         next.finish(Some(ComputeOutcome::Failed("no luck".to_owned())));
-        assert_eq!(other.await.unwrap_err(), ComputeOutcome::Failed("no luck".to_owned()));
+        assert_eq!(one.await.unwrap_err(), ComputeOutcome::Failed("no luck".to_owned()));
     }
 
     #[tokio::test]
@@ -337,7 +396,7 @@ mod tests {
                     for _ in 0..ROUNDS {
                         // Waits until the round before was checked.
                         begin.wait();
-                        let waiter = flights.listen("a");
+                        let waiter = flights.listen("a", 0);
                         together.wait();
                         drop(waiter);
                         end.wait();

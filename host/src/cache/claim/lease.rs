@@ -157,11 +157,19 @@ impl ClaimLease {
 
     /// Releases the claim in the background, unless it has ended.
     pub(super) fn release(&self) {
+        self.release_after(None::<std::future::Ready<()>>);
+    }
+
+    /// The same after a `first` step.
+    pub(super) fn release_after(&self, first: Option<impl Future<Output = ()> + Send + 'static>) {
         let (had_ended, reply) = self.change(|term| (std::mem::replace(&mut term.has_ended, true), term.reply));
         let Some(runtime) = self.runtime.as_ref().filter(|_| !had_ended) else { return };
         let (claim, deadline) = (Arc::clone(&self.owned), after(Instant::now(), self.lease.duration()));
         let cleanup = self.store.account().map(Account::cleanup_token);
         let release = async move {
+            if let Some(first) = first {
+                first.await;
+            }
             if !claim.abandon_before(deadline).await && reply == Reply::Unknown {
                 sleep(IN_FLIGHT_TIME).await;
                 claim.abandon_before(deadline).await;

@@ -1,7 +1,8 @@
 //! The duty to compute one entry, and the three ways in which it ends: a value, a failure, or a release.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use super::answer::{Answer, AnswerOptions, AnsweredClaim, Payload, millis_since}
 use super::failure_notice::{NOTICE_TIME, notice};
 use super::in_process::Place;
 use super::lease::ClaimLease;
-use super::record::ComputeOutcome;
+use super::record::{ComputeOutcome, Moment};
 use crate::cache::Cache;
 use crate::cache::faults::is_outage;
 use crate::cache::freshness::EntryLifetime;
@@ -38,11 +39,17 @@ pub struct Vacancy {
     pub(in crate::cache) cache: Cache,
     /// The claim in the store; `None` if the store was unavailable.
     pub(in crate::cache) lease: Option<ClaimLease>,
-    preconditions: TagPreconditions,
+    pub(super) preconditions: TagPreconditions,
     /// The exclusive right to compute the value in this process.
     pub(in crate::cache) place: Place,
     /// Whether its caller has waited for another computation, which ended without a value.
     pub(in crate::cache) is_retry: bool,
+    /// How long its caller has waited for it.
+    pub(in crate::cache) waited: Duration,
+    /// Whether its answer has data from before the vacancy. If that answer is voided, it is right for no waiter.
+    pub(super) has_older_data: AtomicBool,
+    /// Whether its process steps back when it is dropped, if its result has decided that.
+    pub(super) steps_back: OnceLock<bool>,
 }
 
 /// How much of an error's text is stored, in bytes.
@@ -50,19 +57,38 @@ const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
     /// A vacancy whose tags were read with the claim or after it.
-    pub(in crate::cache) fn new(cache: Cache, lease: ClaimLease, known: &[Tag]) -> Self {
+    pub(in crate::cache) fn new(cache: Cache, lease: ClaimLease, known: &[Tag], call: Moment) -> Self {
         let (mut known, now) = (known.to_vec(), Instant::now());
         lease.begin(&cache, now);
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let preconditions = TagPreconditions { began: Some(now), known };
-        let place = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key));
-        Self { cache, lease: Some(lease), preconditions, place, is_retry: false }
+        let place = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key), lease.claim, call);
+        Self {
+            cache,
+            lease: Some(lease),
+            preconditions,
+            place,
+            is_retry: false,
+            waited: Duration::ZERO,
+            has_older_data: false.into(),
+            steps_back: OnceLock::new(),
+        }
     }
 
-    /// A vacancy that the store does not know about, because it is unavailable.
+    /// A vacancy that the store does not know about.
     pub(in crate::cache) fn without_claim(cache: Cache, place: Place, is_retry: bool) -> Self {
-        Self { cache, lease: None, preconditions: TagPreconditions::default(), place, is_retry }
+        let preconditions = TagPreconditions { began: Some(Instant::now()), known: Vec::new() };
+        Self {
+            cache,
+            lease: None,
+            preconditions,
+            place,
+            is_retry,
+            waited: Duration::ZERO,
+            has_older_data: false.into(),
+            steps_back: OnceLock::new(),
+        }
     }
 
     #[cfg(feature = "component")]
@@ -70,8 +96,8 @@ impl Vacancy {
         &self.cache
     }
 
-    /// Whether the store recorded the claim. If not, the store was unavailable or the entry could not be used: other processes may
-    /// compute the same value, and this one is not stored.
+    /// Whether the store recorded the claim. If not, the store was unavailable, the entry could not be used, or the caller has waited
+    /// for [`max_wait`](crate::cache::CacheSettings::max_wait). Others may then compute the same value, and this one is not stored.
     #[must_use]
     pub fn is_claimed(&self) -> bool {
         self.lease.is_some()
@@ -80,6 +106,7 @@ impl Vacancy {
     /// Stores the value for `expire` (`None`: for as long as the cache's default says), and wakes all callers that wait for it.
     /// Returns false, and does not store the value, if the entry was deleted or set meanwhile, if one of its tags or of the stale
     /// value's was invalidated meanwhile, if the store lost the entry, or if the vacancy is not [claimed](Vacancy::is_claimed).
+    /// The waiters in this process still get the value if their calls began before the vacancy did.
     ///
     /// # Errors
     /// Those of [`Cache::set`]. After [`Error::Unavailable`] it is not known whether the value was stored; after any other error
@@ -204,8 +231,14 @@ impl Vacancy {
         self.place.finish(Some(ComputeOutcome::Value(value.clone())));
         // A store that does not answer is not asked again: its waiters find that out themselves.
         let is_away = is_outage(error) && error.is_transient();
-        if !is_away && self.place.change(|record| record.flight.waiters > 0) && self.is_current(tags).await == Ok(true) {
+        if is_away || self.lease.is_none() {
+            return;
+        }
+        _ = self.steps_back.set(true);
+        if self.place.change(|record| record.flight.waiters > 0) && self.is_current(tags).await == Ok(true) {
             self.place.change(|record| record.share_in_flight(ComputeOutcome::Value(value)));
+        } else {
+            self.share_with_earlier(&Payload::Cbor(&value)).await;
         }
     }
 
@@ -283,14 +316,6 @@ impl Vacancy {
         self
     }
 
-    /// Passes the duty to the next caller, as a drop does.
-    pub(in crate::cache) fn hand_on(&self) {
-        if let Some(lease) = self.lease.as_ref() {
-            lease.release();
-        }
-        self.place.finish(None);
-    }
-
     /// Records a failure if the settings have a pause for it. Returns false if the claim was void, and the stale entry.
     async fn record_as_tuned(&self, why: &str) -> Result<(bool, Option<&Bytes>), Error> {
         let rules = &self.cache.inner.expiry.rules;
@@ -342,6 +367,8 @@ impl Vacancy {
 
     /// Gives the failure to the callers in all processes that wait for the value, unless this was the first attempt.
     pub(in crate::cache) async fn fail_waiters(&self, why: &str) {
+        // A second failure ends the wait of all processes, so they need not take turns.
+        _ = self.steps_back.set(false);
         if !self.is_retry {
             return;
         }
@@ -354,7 +381,7 @@ impl Vacancy {
         let envelope = notice(self.cache.inner.store.now(), millis_since(lease.requested_at));
         let stored = async { self.store_failure(lease, envelope, why, Millis::new("expire", NOTICE_TIME)?).await };
         match stored.await {
-            // The claim was void, so the others wait for another computation.
+            // The claim was void, so later callers wait for another computation.
             Ok(false) => return,
             Ok(true) => lease.end(),
             Err(error) => tracing::debug!(cache = self.cache.name(), %error, "other processes do not learn of a failure"),
@@ -383,7 +410,7 @@ impl Vacancy {
 
     /// A failure has the tags of the lookup, so that an invalidation ends it as it ends a value.
     async fn store_failure(&self, lease: &ClaimLease, envelope: Envelope, why: &str, kept: Millis) -> Result<bool, Error> {
-        let (claim, payload) = (AnsweredClaim::OfLookup(lease, &self.preconditions), Payload::Failure(envelope, truncate(why)));
+        let (claim, payload) = (AnsweredClaim::OfLookup(lease, self), Payload::Failure(envelope, truncate(why)));
         let (kept, mut result) = (Some(kept), Ok(false));
         let answer = Answer { key: &lease.key, claim, payload, lifetime: EntryLifetime { due: None, kept }, result: &mut result };
         Box::pin(self.cache.answer(vec![answer], AnswerOptions { tags: &self.cache.tags, kept, ..AnswerOptions::default() }))
@@ -429,7 +456,7 @@ impl Cache {
                 unshared.push(position);
             } else if let Some(lease) = &vacancy.lease {
                 // Without a claim, nobody knows whether the entry has changed since, so the value must not replace it.
-                let claim = AnsweredClaim::OfLookup(lease, &vacancy.preconditions);
+                let claim = AnsweredClaim::OfLookup(lease, vacancy);
                 answers.push(Answer { key: &lease.key, claim, payload: Payload::Cbor(value), lifetime, result });
             }
         }
@@ -450,7 +477,13 @@ impl Vacancy {
     /// Notes that the computation began before the claim: tags that were invalidated since count.
     pub(crate) fn begun_at(mut self, began: Instant) -> Self {
         self.preconditions.began = Some(began);
+        self.note_older_data();
         self.delivered()
+    }
+
+    /// Notes that the answer has data from before the vacancy, such as the stale value.
+    pub(crate) fn note_older_data(&self) {
+        self.has_older_data.store(true, Relaxed);
     }
 
     /// The stale value as CBOR, if there is one.

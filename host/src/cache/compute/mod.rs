@@ -46,8 +46,8 @@ pub(super) const INFALLIBLE_LOOKUPS: u32 = 3;
 
 impl Cache {
     /// Returns the value of an entry. If there is none, one caller among all processes computes it, and the others wait until it
-    /// has succeeded, however long that takes. If it fails, or its process dies, the next caller computes the value. With herd
-    /// protection, the others get the stale value meanwhile if there is one.
+    /// has succeeded, or for [`max_wait`](super::CacheSettings::max_wait). If it fails, or its process dies, a waiter computes the
+    /// value. With herd protection, the others get the stale value meanwhile if there is one.
     ///
     /// [`CacheSettings`](super::CacheSettings) decide what follows a failed computation; by default the next caller tries at
     /// once. If a caller that has waited fails too, all that still wait get [`ComputeError::Failed`].

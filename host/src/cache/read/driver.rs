@@ -4,7 +4,6 @@
 //! in a circle, in whichever order they name them.
 
 use std::borrow::Cow;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,28 +14,26 @@ use tokio::time::Instant;
 
 use super::delivery::Delivery;
 use super::fetch::{Fetch, Fetched};
-use super::long_wait::EntryWaiter;
 use super::rules::{Action, End, Event, Progress, Purpose, Rules};
 use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
 use crate::cache::claim::ask::{ClaimReply, Claimant, Expected, Question};
 use crate::cache::claim::in_process::Place;
 use crate::cache::claim::lease::ClaimLease;
 use crate::cache::claim::pending::ClaimGuard;
-use crate::cache::claim::record::{ComputeOutcome, News};
+use crate::cache::claim::record::Moment;
 use crate::cache::freshness::Freshness;
 use crate::cache::key::KeyParts;
-use crate::cache::metrics::WaitOutcome;
 use crate::cache::near::{CopyLifetime, NearCache};
 use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::pipeline::check_size;
 use crate::cache::tags::InvalidatedEntry;
 use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
-use crate::clock::{MAX_TIME, Wait, after};
+use crate::clock::{Wait, after};
 use crate::envelope::{EntryHeader, PayloadKind};
 use crate::error::{Error, limited};
 use crate::telemetry::fallback::Fallback;
-use crate::telemetry::long_wait::watch;
-use crate::util::backoff::random;
+
+mod waiting;
 
 /// How often a call asks again, because it has come too late for its claims.
 const MAX_DELAYS: usize = 3;
@@ -50,6 +47,8 @@ pub(in crate::cache) struct Request<R> {
     pub(in crate::cache) is_guest: bool,
     /// Once the values have this many bytes, there is no room for more.
     pub(in crate::cache) max_bytes: usize,
+    /// When the call began. It can use the result of any computation from then on.
+    pub(in crate::cache) began: Moment,
 }
 
 /// The result for one key.
@@ -92,6 +91,11 @@ struct Call<'a, 'n> {
     delays: Vec<Duration>,
     /// Its only entry, if the next claim is to delete that.
     invalidated: Option<Box<InvalidatedEntry>>,
+    began: Moment,
+    /// When it first had to wait.
+    waits_since: Option<Instant>,
+    /// Whether it has waited for `max_wait`.
+    is_overdue: bool,
 }
 
 struct Entry<'a> {
@@ -135,7 +139,8 @@ enum Step {
 impl Cache {
     /// The request of a caller in Rust.
     pub(in crate::cache) fn request<T, R: Fn(&str, Bytes) -> Result<T, Error>>(&self, purpose: Purpose, read: R) -> Request<R> {
-        Request { purpose, read, is_guest: false, max_bytes: self.inner.pipeline.limits.batch_bytes }
+        let began = self.inner.ongoing.in_process.now();
+        Request { purpose, read, began, is_guest: false, max_bytes: self.inner.pipeline.limits.batch_bytes }
     }
 
     /// Reads one entry, as a list of one. A copy in this process and a fresh hit are returned at once.
@@ -341,6 +346,9 @@ impl<'a, 'n> Call<'a, 'n> {
             misses: 0,
             delays: Vec::new(),
             invalidated: None,
+            began: request.began,
+            waits_since: None,
+            is_overdue: false,
         }
     }
 
@@ -363,6 +371,7 @@ impl<'a, 'n> Call<'a, 'n> {
                 Step::Read => Box::pin(self.read()).await,
                 Step::Begin => self.begin().await,
                 Step::Return if std::mem::take(&mut has_waited) => self.read_others_again(),
+                Step::Return if self.is_overdue => self.stand_in_for_others(),
                 Step::Return => break Ok(()),
                 Step::Wait => match Box::pin(self.wait(deadline)).await {
                     Ok(()) => has_waited = true,
@@ -414,10 +423,13 @@ impl<'a, 'n> Call<'a, 'n> {
     }
 
     /// Reports an event of the entry at this position.
-    fn report(&mut self, position: usize, event: Event, held: Held) {
+    fn report(&mut self, position: usize, event: Event, mut held: Held) {
         let (Some(entry), Some(key)) = (self.entries.get_mut(position), self.keys.get(position)) else { return };
         if matches!(&held, Held::Lease(lease) if lease.stale.is_none()) && !entry.progress.was_unreadable() {
             self.misses += 1;
+        }
+        if let (Held::Vacancy(vacancy), Some(since)) = (&mut held, self.waits_since) {
+            vacancy.waited = since.elapsed();
         }
         entry.held = held;
         entry.progress.step(self.rules, key, event);
@@ -641,6 +653,7 @@ impl<'a, 'n> Call<'a, 'n> {
 
     /// Makes the requests that change entries: one for many that are missing, and one for each of the others.
     async fn claim(&mut self) {
+        self.leave_claims_to_others();
         let (mut missing, mut others, mut known) = (Vec::new(), Vec::new(), HashSet::default());
         let mut is_unread = false;
         for position in 0..self.entries.len() {
@@ -710,7 +723,7 @@ impl<'a, 'n> Call<'a, 'n> {
                     continue;
                 }
                 (Held::Lease(lease), Ok(tags)) => {
-                    let mut vacancy = Vacancy::new(cache.clone(), lease, tags);
+                    let mut vacancy = Vacancy::new(cache.clone(), lease, tags, self.began);
                     vacancy.is_retry = self.rules.is_retry;
                     self.report(position, Event::Ready, Held::Vacancy(vacancy));
                 }
@@ -740,7 +753,7 @@ impl<'a, 'n> Call<'a, 'n> {
                     }
                 }
                 Action::UseShared(value) => self.take_value(position, value).await.unwrap_or_else(unreadable),
-                Action::BeginHere { is_retry } => match in_process.try_begin(key) {
+                Action::BeginHere { is_retry } => match in_process.try_begin(key, self.began) {
                     Ok(place) => (Event::Ready, Held::Vacancy(cache.unclaimed(place, is_retry))),
                     Err(place) => (Event::Busy, Held::Waiter(place)),
                 },
@@ -751,98 +764,6 @@ impl<'a, 'n> Call<'a, 'n> {
             if let (Some(error), Some((.., Action::BeginHere { .. }))) = (cause, self.at(position)) {
                 cache.warn_without_store(&error);
             }
-        }
-    }
-
-    /// Waits until an entry has an event. `deadline`: `None` for never.
-    async fn wait(&mut self, deadline: Option<Instant>) -> Result<(), Error> {
-        self.entries.iter().zip(self.keys).try_for_each(|(entry, key)| self.cache.refuse_recursion(key, entry.name))?;
-        self.reserved = Reservation::of(self.memory);
-        if self.entries.iter().any(|entry| matches!(entry.progress.action(), Action::WaitHere)) {
-            self.wait_in_process().await
-        } else {
-            self.wait_in_store(deadline).await;
-            Ok(())
-        }
-    }
-
-    /// Waits for all computations in this process. Their values are not kept, so a later call would not get them.
-    async fn wait_in_process(&mut self) -> Result<(), Error> {
-        let (cache, began) = (self.cache, Instant::now());
-        for position in 0..self.entries.len() {
-            let Some((name, _, Action::WaitHere)) = self.at(position) else { continue };
-            let mut outcome = None;
-            if let Held::Waiter(place) = self.take_held(position) {
-                let running = pin!(place.news().map(News::into_shared));
-                outcome = tokio::select! {
-                    biased;
-                    closed = cache.inner.store.closed() => return Err(closed),
-                    outcome = watch(EntryWaiter::in_process(cache, name), began, running) => outcome,
-                };
-            }
-            if matches!(outcome, Some(ComputeOutcome::Value(_))) {
-                cache.inner.metrics.computed_without_store();
-            }
-            self.report(position, outcome.map_or(Event::Changed, Event::Shared), Held::Nothing);
-        }
-        Ok(())
-    }
-
-    /// Waits for one entry, and takes what computations in this process share of the others meanwhile.
-    async fn wait_in_store(&mut self, deadline: Option<Instant>) {
-        // The caller reads the busy entries again after each wait. Half of them end before one that is chosen at random, so that
-        // happens a few times only, in whichever order they end.
-        let chosen = if self.rules.is_alone { 0 } else { usize::try_from(random() % self.keys.len().max(1) as u64).unwrap_or(0) };
-        let Some((name, key, &Action::Wait(expected))) = self.at(chosen) else { return };
-        let (cache, began) = (self.cache, Instant::now());
-        let mut listeners = Vec::new();
-        for (position, key) in self.keys.iter().enumerate().filter(|(position, _)| *position != chosen) {
-            listeners.push((position, cache.inner.ongoing.in_process.listen(key)));
-        }
-        let claimant = self.claimant();
-        let waited = async {
-            let until = deadline.unwrap_or_else(|| after(began, MAX_TIME));
-            let wait = pin!(claimant.wait(key, until, deadline.is_some(), expected));
-            watch(EntryWaiter::in_flight(cache, name, key), began, wait).await
-        };
-        match waited.await {
-            Ok((outcome, is_retry)) => {
-                cache.inner.metrics.waited(began.elapsed(), wait_outcome(&outcome));
-                self.rules.is_retry = is_retry;
-                let (event, held) = match outcome {
-                    // The read of the entry waits until there is memory for it.
-                    ClaimReply::Hit(stored)
-                        if is_found_by_read(&stored) && !cache.try_reserve_for(&stored, &mut self.reserved) =>
-                    {
-                        (Event::Changed, Held::Nothing)
-                    }
-                    ClaimReply::Shared(ComputeOutcome::Value(value)) => {
-                        cache.inner.metrics.miss();
-                        // Each guest gets a copy of its own.
-                        self.reserved.reserve(value.len()).await;
-                        (Event::Shared(ComputeOutcome::Value(value)), Held::Nothing)
-                    }
-                    outcome => claim_event(outcome),
-                };
-                self.report(chosen, event, held);
-            }
-            Err(error) => self.report(chosen, Event::Failed(error), Held::Nothing),
-        }
-        // A value that the store does not keep is passed on once, to those that wait at that moment.
-        for (position, listener) in listeners {
-            if let Some(outcome) = listener.news().now_or_never().and_then(News::into_shared) {
-                self.report(position, Event::Shared(outcome), Held::Nothing);
-            }
-        }
-    }
-
-    /// After a wait has given a vacancy, reads the other entries again. The same computation can then cover those that are free.
-    fn read_others_again(&mut self) {
-        let is_retry = |entry: &Entry<'_>| if let Held::Vacancy(vacancy) = &entry.held { Some(vacancy.is_retry) } else { None };
-        let Some(is_retry) = self.entries.iter().find_map(is_retry) else { return };
-        self.rules.is_retry = is_retry;
-        for position in self.positions(|action| matches!(action, Action::Wait(_))) {
-            self.report(position, Event::Changed, Held::Nothing);
         }
     }
 }
@@ -924,12 +845,4 @@ fn claim_event(outcome: ClaimReply) -> (Event, Held) {
         ClaimReply::TooLarge => Event::Changed,
     };
     (event, Held::Nothing)
-}
-
-fn wait_outcome(outcome: &ClaimReply) -> WaitOutcome {
-    match outcome {
-        ClaimReply::Hit(_) | ClaimReply::Shared(_) | ClaimReply::TooLarge => WaitOutcome::Filled,
-        ClaimReply::Claimed(_) => WaitOutcome::Vacant,
-        ClaimReply::Busy(_) => WaitOutcome::Busy,
-    }
 }

@@ -49,7 +49,8 @@ impl Waiter for EntryWaiter<'_> {
             let why = if is_late {
                 "this process is late, and has not asked the store or read its reply yet"
             } else {
-                "the store is away, or another caller's computation is slow or needs an entry of this caller"
+                "the store is away, or another caller's computation is slow or needs an entry of this caller; \
+                 with the cache's setting `max_wait`, a waiter computes the value itself"
             };
             tracing::warn!(tenant, cache, key, ?waited, "still waiting for a value: {why}");
         }

@@ -55,6 +55,8 @@ pub(super) enum Event {
     Shared(ComputeOutcome),
     /// Another caller computes the value.
     Busy,
+    /// The call has waited for `max_wait`, and has a vacancy without a claim.
+    Overdue,
     /// What the call knew of the entry is out of date.
     Changed,
     /// The call has no room or no memory for the value.
@@ -187,7 +189,9 @@ impl Progress {
 
             (A::Claim { .. }, E::Claimed) if !is_lookup => A::End(End::Compute),
             (A::ClaimUnread | A::ClaimMissing | A::Claim { .. } | A::Replace(_) | A::Wait(_), E::Claimed) => A::Begin,
-            (A::Begin | A::BeginHere { .. } | A::BeginUnshared, E::Ready) => A::End(End::Compute),
+            (A::Begin | A::BeginHere { .. } | A::BeginUnshared, E::Ready) | (A::Wait(_) | A::WaitHere, E::Overdue) => {
+                A::End(End::Compute)
+            }
             (A::Claim { .. } | A::Wait(_), E::Served(stored)) => rules.serve(key, stored),
             // A store that is full or read-only cannot record a claim, but it did return the entry.
             (A::Claim { stale: Some(stale), .. }, E::Failed(error)) if is_outage(&error) => A::Decode(stale),

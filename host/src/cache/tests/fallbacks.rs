@@ -187,7 +187,8 @@ async fn poll_is_counted_only_if_a_notification_is_missing() {
             match how {
                 "plain set" => cache.set("a", &1, None).await.unwrap(),
                 "lost" => put(&store, computed.seal(&[1]).unwrap()).await,
-                _ => assert!(vacancy.fill(&1, None).await.unwrap()),
+                // The vacancy is only borrowed, because its drop would notify the waiter too.
+                _ => assert!(vacancy.fill_cbor(Bytes::from_static(&[1]), None).await.unwrap()),
             }
         };
         assert_eq!(tokio::join!(cache.get_or_insert_with("a", || async { 2 }), write).0, Ok(1));

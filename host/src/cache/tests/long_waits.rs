@@ -38,6 +38,7 @@ async fn long_wait_for_a_value_is_shown_while_it_lasts() {
         sleep(2 * SECOND).await;
         let lines = log.take(WAITING);
         assert!(lines.len() == 1 && lines[0].ends_with(r#"cache="pages" key="home" waited=10s"#), "{lines:?}");
+        assert!(lines[0].contains("`max_wait`"), "{lines:?}");
         assert_eq!(recorder.gauge("long_waits"), "20");
         drop(vacancy.fill(&7_u8, None).await);
         for waiter in waiters {

@@ -79,8 +79,9 @@ async fn tenant_without_requests_fills_its_vacancy_and_fails_no_other_waiter() {
         sleep(100 * SECOND).await;
         vacancy.fill(&1, None).await
     };
-    let (own, other, filled) =
-        tokio::join!(cache.get_or_insert_with("k", || async { 2 }), neighbour.get_or_insert_with("k", || async { 3 }), fill);
+    // The newest waiter polls the store, and pays for that.
+    let (other, own, filled) =
+        tokio::join!(neighbour.get_or_insert_with("k", || async { 3 }), cache.get_or_insert_with("k", || async { 2 }), fill);
     assert!(matches!(own, Err(Error::Limit(Limit::Quota(_)))), "{own:?}");
     assert_eq!((other, filled, account.usage().requests), (Ok(1), Ok(true), 6));
 }

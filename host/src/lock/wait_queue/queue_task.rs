@@ -137,6 +137,7 @@ async fn next_notification(watch: Option<&mut Watch>) -> Notification {
     loop {
         match watch.next_event().await {
             WatchEvent::Notified(notification) => return notification,
+            WatchEvent::SteppedBack => {}
             WatchEvent::Called(token) => {
                 if let Some(turn) = Turn::of(&token) {
                     turn.call();

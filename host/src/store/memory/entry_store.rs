@@ -16,7 +16,7 @@ use crate::names::is_tag;
 use crate::store::browse::{Browse, HEAD, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, Notification, Reply, SwapRequest,
-    TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, Watch,
+    TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, Watch, WatchEvent,
 };
 
 impl EntryStore for MemoryStore {
@@ -111,6 +111,10 @@ impl EntryStore for MemoryStore {
 
     fn watch_entry<'a>(&'a self, key: &'a str) -> Reply<'a, Watch> {
         Box::pin(async move { Ok(self.watches.watch(key)) })
+    }
+
+    fn announce_step_back<'a>(&'a self, key: &'a str) -> Reply<'a, usize> {
+        Box::pin(async move { Ok(self.watches.send(key, &WatchEvent::SteppedBack)) })
     }
 
     fn left<'a>(&'a self, key: &'a str) -> Reply<'a, (Ttl, Vec<Tag>)> {

@@ -6,25 +6,28 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 
 use super::open;
-use crate::store::{Notification, Watch};
+use crate::store::{Notification, Watch, WatchEvent};
 
 /// The channels of all watches, by the name of what they watch.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Watches(Arc<Mutex<HashMap<String, Vec<mpsc::UnboundedSender<Notification>>>>>);
+pub(super) struct Watches(Arc<Mutex<HashMap<String, Vec<mpsc::UnboundedSender<WatchEvent>>>>>);
 
 impl Watches {
     /// Starts a watch.
     pub(super) fn watch(&self, channel: &str) -> Watch {
         let (sender, notifications) = mpsc::unbounded_channel();
         open(&self.0).entry(channel.to_owned()).or_default().push(sender.clone());
-        Watch::new(notifications, Box::new(Subscription { all: self.clone(), channel: channel.to_owned(), sender }))
+        Watch::of_events(notifications, Box::new(Subscription { all: self.clone(), channel: channel.to_owned(), sender }))
     }
 
     /// Notifies all watches. False if there are none.
     pub(super) fn notify(&self, channel: &str, notification: &Notification) -> bool {
-        let watched = open(&self.0);
-        // All watches are notified, so this does not stop at the first success.
-        watched.get(channel).map_or(0, |listeners| listeners.iter().filter(|l| l.send(notification.clone()).is_ok()).count()) > 0
+        self.send(channel, &WatchEvent::Notified(notification.clone())) > 0
+    }
+
+    /// Sends an event to all watches, and returns their number.
+    pub(super) fn send(&self, channel: &str, event: &WatchEvent) -> usize {
+        open(&self.0).get(channel).into_iter().flatten().filter(|listener| listener.send(event.clone()).is_ok()).count()
     }
 }
 
@@ -33,7 +36,7 @@ impl Watches {
 struct Subscription {
     all: Watches,
     channel: String,
-    sender: mpsc::UnboundedSender<Notification>,
+    sender: mpsc::UnboundedSender<WatchEvent>,
 }
 
 impl Drop for Subscription {

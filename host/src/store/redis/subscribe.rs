@@ -15,10 +15,11 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::connection::request_error::{RequestError, unexpected_reply};
+use super::connection::request_error::{RequestError, integer, unexpected_reply};
 use super::connection::{ClosedFlag, OpenConnection, PushHandler};
 use super::executor::Executor;
 use super::locks::messages;
+use super::scripts::request::Request;
 use super::server::Server;
 use super::topology::{RetryAction, Topology};
 use crate::store::{Notification, Watch, WatchEvent};
@@ -36,6 +37,9 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(25), Duration::from_
 const REDIRECTIONS: usize = 4;
 
 const DOUBT: WatchEvent = WatchEvent::Notified(Notification::Doubt);
+
+/// The message for [`WatchEvent::SteppedBack`]. Releases that do not know it read the entry again.
+const STEP_BACK: &str = "step-back";
 
 /// The subscriptions of a store. Cheap to clone.
 #[derive(Clone)]
@@ -101,6 +105,15 @@ impl Subscriptions {
         };
         timeout(self.0.timeout, confirmed).await.unwrap_or(Err(RequestError::TimedOut(self.0.timeout)))?;
         Ok(Watch::of_events(notifications, Box::new(watching)))
+    }
+
+    /// See [`EntryStore::announce_step_back`](crate::store::EntryStore::announce_step_back).
+    pub(super) async fn announce_step_back(&self, channel: &str) -> Result<usize, RequestError> {
+        let reply = self.0.executor.call(&Request::Publish(channel, STEP_BACK, self.0.topology.publish())).await?;
+        let subscribers = usize::try_from(integer(&reply)?).unwrap_or(0);
+        // The server counts this process once, with any number of watches.
+        let own_watches = self.0.topics().get(channel).map(|topic| *topic.watches.borrow());
+        Ok(own_watches.map_or(subscribers, |watches| subscribers.saturating_sub(1).saturating_add(watches)))
     }
 
     fn topic(&self, channel: &str) -> (Arc<Topic>, mpsc::UnboundedReceiver<WatchEvent>) {
@@ -354,7 +367,9 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
     let Ok(channel) = std::str::from_utf8(channel) else { return };
     let topic = subscriptions.topics().get(channel).cloned();
     let Some(topic) = topic else { return };
+    let is_step_back = matches!(push.data.get(1), Some(Value::BulkString(message)) if message == STEP_BACK.as_bytes());
     match push.kind {
+        PushKind::Message | PushKind::SMessage if is_step_back => topic.notify(&WatchEvent::SteppedBack),
         PushKind::Message | PushKind::SMessage => {
             // A message that cannot be parsed may have been a grant.
             let (event, next) = messages::parse(push.data.get(1)).unwrap_or((DOUBT, None));

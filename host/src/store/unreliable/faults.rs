@@ -41,7 +41,7 @@ pub(crate) struct Faults {
     /// Makes every operation on entries fail as unreachable.
     away: AtomicBool,
     /// They learn of changes to entries while the store is not away.
-    pub(crate) mirrors: Mutex<Vec<Arc<dyn InvalidationListener>>>,
+    pub(crate) mirrors: Arc<Mutex<Vec<Arc<dyn InvalidationListener>>>>,
 }
 
 impl Default for UnreliableStore {
@@ -59,6 +59,13 @@ impl UnreliableStore {
     /// A store that cannot take different locks in one step.
     pub(crate) fn with_locks_apart() -> Self {
         Self { faults: Faults { apart: true, ..Faults::default() }, ..Self::default() }
+    }
+
+    /// The same entries, for a process whose requests take this long.
+    pub(crate) fn at_distance(&self, round_trip: Duration) -> Self {
+        let fate = if round_trip.is_zero() { Fate::Done } else { Fate::Late(round_trip) };
+        let faults = Faults { mirrors: Arc::clone(&self.faults.mirrors), ..Faults::default() };
+        Self { inner: Arc::clone(&self.inner), faults, ..Self::new(move |_, _| fate) }
     }
 
     pub(crate) fn with_replicas(copies: ReplicaAcks) -> Self {

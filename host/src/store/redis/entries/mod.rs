@@ -172,6 +172,14 @@ impl EntryStore for RedisStore {
         .boxed()
     }
 
+    fn announce_step_back<'a>(&'a self, key: &'a str) -> Reply<'a, usize> {
+        async move {
+            self.executor.is_there(Some(key)).map_err(|fault| self.error(fault, key))?;
+            self.subscriptions.announce_step_back(key).await.map_err(|fault| self.error(fault, key))
+        }
+        .boxed()
+    }
+
     fn left<'a>(&'a self, key: &'a str) -> Reply<'a, (Ttl, Vec<Tag>)> {
         async move {
             let reply = self.ask(Request::Entry(EntryScript::Ttl(key))).await?;

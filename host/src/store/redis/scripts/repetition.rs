@@ -56,7 +56,7 @@ impl Request<'_> {
             Self::Run(.., Argument::Lease(LeaseChange::Reset(_))) => Never,
             // A late reservation ends by itself, and no other attempt can complete it. A late fence is not above the present one.
             Self::Step(..) => Same,
-            // A call only makes a waiter report that it is ready.
+            // A message only makes a waiter report that it is ready, or read its entry again.
             Self::Publish(..) => Same,
             // A repetition would be out of date. The waiter counts a full grant from before its report, however late that arrives.
             Self::Ready(..) => Never,
