@@ -15,6 +15,7 @@ mod cache_miss_streaks;
 mod cache_model;
 mod cache_near;
 mod cache_outages;
+mod cache_progress;
 mod cache_shared_reads;
 mod cache_suite;
 mod cache_sweeps;

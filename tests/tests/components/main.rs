@@ -12,6 +12,7 @@ mod http;
 mod loads;
 mod plugins;
 mod process_budget;
+mod progress;
 mod proposals;
 mod registries;
 mod round_trips;
