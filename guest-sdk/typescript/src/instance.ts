@@ -40,6 +40,10 @@ export class Signal {
 
 /** The computation of one entry by a promise of this instance. */
 export interface Flight {
+  /** Later computations have higher numbers. */
+  readonly number: number;
+  /** Whether the entry was changed during the computation. */
+  isOutdated?: boolean;
   readonly ended: Signal;
   /** Whether its caller has waited for a computation that failed. */
   readonly isRetry: boolean;

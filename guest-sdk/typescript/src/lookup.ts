@@ -16,6 +16,9 @@ const MAX_LOOKUPS = 3;
 /** How many characters of an error's text are sent. The host keeps 1 KiB, and would refuse a text that is too long for a call. */
 const MAX_TEXT = 1024;
 
+/** How many computations have begun in this instance. */
+let computations = 0;
+
 /** What a computation can decide about the entries that it computes. */
 export interface ComputedEntry {
   /** Their lifetime in milliseconds; `undefined` for that of the cache. With an unusable one, the values are returned but not stored. */
@@ -72,6 +75,7 @@ export async function getOrCompute<T>(request: Request<T>, keys: readonly string
   const values = new Map<string, T>();
   const within = host.computing.getStore() ?? [];
   const left = countdown(request.wait);
+  const began = computations;
   let isRetry = false;
   for (let open = [...new Set(keys)]; open.length > 0; open = open.filter((key) => !values.has(key))) {
     const flights = flightsOf(request, open);
@@ -97,10 +101,12 @@ export async function getOrCompute<T>(request: Request<T>, keys: readonly string
       throw busy(request, open);
     } else if (awaited.length > 0) {
       await Promise.all(awaited.map(([, flight]) => flight.ended.wait(left())));
-      for (const [key, { shared, failure, isRetry: wasRetry }] of awaited) {
+      for (const [key, { shared, failure, isRetry: wasRetry, isOutdated, number }] of awaited) {
         // After one failure the next waiter tries. If that one fails too, the others do not repeat it one by one.
         if (failure !== undefined && wasRetry) throw new ComputationFailedError(failure);
         isRetry ||= failure !== undefined;
+        // A change during the computation may have ended before a later call began.
+        if (isOutdated && number <= began) continue;
         const read = shared && tryRead(request, shared);
         if (read !== undefined) values.set(key, read.value);
       }
@@ -213,7 +219,8 @@ async function computeBatch<T>(
   isRetry: boolean,
 ): Promise<[string, T][]> {
   const scope = request.scope();
-  const batch = Array.from(missing, ([key, vacancy]): Part => ({ key, flight: { ended: new Signal(), isRetry, vacancy } }));
+  const number = ++computations;
+  const batch = Array.from(missing, ([key, vacancy]): Part => ({ key, flight: { ended: new Signal(), number, isRetry, vacancy } }));
   const flights = batch.map(({ flight }) => flight);
   for (const { key, flight } of batch) {
     instance.flights.set(scope + key, flight);
@@ -298,8 +305,7 @@ function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, { options, r
   const outcome = attempt(() => host.Vacancy.fill(pairs, options));
   return claimed.flatMap(({ fill }, at) => {
     const result = outcome.tag === "ok" ? outcome.val[at] : outcome;
-    // The entry was changed during the computation, so the waiters must not get the value.
-    if (result?.val === "outdated") fill.flight.shared = undefined;
+    if (result?.val === "outdated") fill.flight.isOutdated = true;
     if (result?.tag !== "err" || result.val.transient) return [];
     fill.refusal ??= result.val.message;
     fill.isStageError = result.val.kind === "stage";

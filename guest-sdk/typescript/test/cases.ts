@@ -220,6 +220,18 @@ export const CASES: Record<string, Case> = {
     equal(await cache.getMany([...keys, "during"]), [undefined, undefined, undefined, undefined, 1, undefined]);
   },
 
+  async "voided value serves the calls that began before its computation"(name) {
+    const cache = new Cache(name);
+    let computations = 0;
+    const compute = async () => {
+      const number = ++computations;
+      await cache.invalidateTag("t");
+      await sleep(5);
+      return number;
+    };
+    equal(await Promise.all([1, 2, 3, 4].map(() => cache.getOrCompute("page", compute, { tags: ["t"] }))), [1, 2, 2, 2]);
+  },
+
   async "mistakes are errors of their kind"(name) {
     await rejects(new Cache("").getOrCompute("key", unexpected), sdk.InvalidError);
     await rejects(new Cache(name).get(""), sdk.InvalidError, /key is empty/);
