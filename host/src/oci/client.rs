@@ -4,6 +4,7 @@
 //! certificates that are trusted themselves.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -25,7 +26,7 @@ use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tower_service::Service;
 use url::Url;
@@ -196,11 +197,13 @@ impl Route {
         let (address, mut to_proxy) = (proxy.uri().clone(), HttpsConnector::from((tcp(), self.tls)));
         Ok(match proxy.uri().scheme_str() {
             Some(scheme @ ("socks4" | "socks4a")) => {
-                let mut socks = SocksV4::new(address, tcp()).local_dns(scheme == "socks4");
+                let mut socks = SocksV4::new(address, tcp());
+                let target = if scheme == "socks4" { resolved(&target, SocketAddr::is_ipv4).await? } else { target };
                 link(socks.call(target).await?.into(), false)
             }
             Some(scheme @ ("socks5" | "socks5h")) => {
-                let mut socks = SocksV5::new(address, tcp()).local_dns(scheme == "socks5");
+                let mut socks = SocksV5::new(address, tcp());
+                let target = if scheme == "socks5" { resolved(&target, |_| true).await? } else { target };
                 if let Some((user, password)) = proxy.raw_auth() {
                     socks = socks.with_auth(user.to_owned(), password.to_owned());
                 }
@@ -213,6 +216,15 @@ impl Route {
             }
         })
     }
+}
+
+/// The target with an address in place of its name. The connectors for SOCKS would block the thread to find that.
+async fn resolved(target: &Uri, is_usable: fn(&SocketAddr) -> bool) -> Result<Uri, ConnectError> {
+    let (scheme, host) = (target.scheme_str().unwrap_or("https"), target.host().unwrap_or_default());
+    let port = target.port_u16().unwrap_or(if scheme == "http" { 80 } else { 443 });
+    let address = lookup_host(format!("{host}:{port}")).await?.filter(is_usable).min_by_key(SocketAddr::is_ipv6);
+    let address = address.ok_or_else(|| io::Error::other("the host has no address that the proxy can use"))?;
+    Ok(format!("{scheme}://{address}").parse()?)
 }
 
 /// A dead connection ends long before the transfer's time does.
