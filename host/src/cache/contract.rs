@@ -84,7 +84,7 @@ pub enum Reading {
 pub enum Filling {
     /// It is stored.
     Stored,
-    /// The entry was set or deleted meanwhile, one of its tags was invalidated, or the vacancy had ended.
+    /// The entry was set or deleted meanwhile, one of its tags was invalidated, or the vacancy had ended or came from `max_wait`.
     Outdated,
     /// The vacancy was given out while the store was unavailable.
     WithoutStore,
@@ -210,7 +210,8 @@ pub async fn fill(fills: Vec<(&Vacancy, Bytes)>, options: WriteOptions<'_>) -> V
         [(vacancy, value)] => vec![Box::pin(vacancy.fill_tagged_cbor(value.clone(), expire, tags)).await],
         fills => Box::pin(Vacancy::fill_many_cbor(fills.to_vec(), expire, tags)).await,
     };
-    let filling = |vacancy: &Vacancy, is_stored| match (is_stored, vacancy.is_claimed()) {
+    // An SDK gives a value from an outage to later callers too. That of a stand-in may have been invalidated by now.
+    let filling = |vacancy: &Vacancy, is_stored| match (is_stored, vacancy.is_claimed() || vacancy.is_stand_in) {
         (true, _) => Filling::Stored,
         (false, true) => Filling::Outdated,
         (false, false) => Filling::WithoutStore,

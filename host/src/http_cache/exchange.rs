@@ -206,6 +206,7 @@ impl<S> Exchange<S> {
         if head.status == StatusCode::NOT_MODIFIED
             && let Some(stale) = &claim.stale
         {
+            claim.vacancy.note_older_data();
             let stored =
                 StoredResponse { head: confirmed(&stale.head, head.headers, asked.time, received), body: stale.body.clone() };
             return Ok(store.keep_confirmed(&asked, claim, stored).await);

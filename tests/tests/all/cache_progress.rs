@@ -37,13 +37,13 @@ async fn process_that_is_further_from_the_server_gets_the_claim_too() {
         let caches = Caches::new(StoreBuilder::new(&url).open().await.unwrap());
         let (pages, mut share) = (caches.cache("pages").open().unwrap().with_tags(["products"]).unwrap(), 0);
         while rounds.load(SeqCst) < ROUNDS {
-            let render = || async {
+            let render = async {
                 share += 1;
                 rounds.fetch_add(1, SeqCst);
                 sleep(Duration::from_millis(400)).await;
                 pages.invalidate_tag("products").await.unwrap();
             };
-            pages.get_or_insert_with("home", render).await.unwrap();
+            pages.get_or_insert_with("home", || render).await.unwrap();
         }
         share
     }))

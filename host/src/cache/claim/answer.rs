@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::lease::ClaimLease;
 use super::pending::PendingClaim;
+use super::rotation::Rotation;
 use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
 use crate::cache::ordered_futures::OrderedFutures;
@@ -188,8 +189,10 @@ impl Cache {
 
     fn end_claim(&self, answer: &Answer<'_>, is_stored: bool) {
         match answer.claim {
-            AnsweredClaim::OfLookup(lease, _) => {
-                if !is_stored {
+            AnsweredClaim::OfLookup(lease, vacancy) => {
+                if is_stored {
+                    vacancy.place.change(|record| record.rotation = Rotation::default());
+                } else {
                     self.count_if_expired(lease, "its value is not stored");
                 }
                 lease.end();

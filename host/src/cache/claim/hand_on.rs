@@ -7,6 +7,7 @@ use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use super::answer::Payload;
+use super::lease::ClaimLease;
 use super::record::{ComputeOutcome, Wants};
 use crate::cache::Vacancy;
 use crate::cache::pipeline::check_cbor;
@@ -51,7 +52,7 @@ impl Vacancy {
     }
 
     fn give_up(&self) {
-        if self.lease.as_ref().is_some_and(|lease| lease.has_ended()) {
+        if self.lease.as_ref().is_some_and(ClaimLease::has_ended) {
             return;
         }
         // If its caller has spent most of its time computing, an even newer caller would do no better.
@@ -60,7 +61,9 @@ impl Vacancy {
         if let Some(lease) = &self.lease {
             let is_in_vain = self.steps_back.get().copied().unwrap_or(had_time);
             let keeps_others_waiting = self.took() >= SHORT_COMPUTATION && !lease.serves_stale();
-            lease.release_after((is_in_vain && keeps_others_waiting).then(|| self.step_back()));
+            let step_back = (is_in_vain && keeps_others_waiting).then(|| self.step_back());
+            self.place.change(|record| record.releases(lease.claim));
+            lease.release_after(step_back);
         }
     }
 

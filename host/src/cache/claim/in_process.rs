@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::record::{ComputeOutcome, Id, Moment, News, Record, Wants};
 use crate::clock::after;
@@ -224,18 +224,21 @@ impl Place {
     }
 
     /// Waits for a computation in this process. `None` if this caller is to try the next one.
-    pub(in crate::cache) async fn outcome(&self) -> Option<ComputeOutcome> {
+    ///
+    /// The entries of a call share `chosen_until`, so that a chosen batch that stands still costs one timeout in all.
+    pub(in crate::cache) async fn outcome(&self, chosen_until: &mut Option<Instant>) -> Option<ComputeOutcome> {
         let is_vacant = || self.change(|record| record.wants(self.id) == Some(Wants::NextComputation));
         let stays_vacant = async {
             loop {
                 // The wait for news has left the waker.
                 poll_fn(|_| if is_vacant() { Poll::Ready(()) } else { Poll::Pending }).await;
                 if Handle::try_current().is_ok() {
-                    sleep(CHOSEN_TIMEOUT).await;
+                    sleep_until(*chosen_until.get_or_insert_with(|| after(Instant::now(), CHOSEN_TIMEOUT))).await;
                 }
                 if is_vacant() {
                     return None;
                 }
+                *chosen_until = None;
             }
         };
         tokio::select! {
@@ -309,7 +312,7 @@ mod tests {
                     Ok(permit) => return Ok(permit),
                     Err(waiter) => waiter,
                 };
-                if let Some(outcome) = waiter.outcome().await {
+                if let Some(outcome) = waiter.outcome(&mut None).await {
                     return Err(outcome);
                 }
             }

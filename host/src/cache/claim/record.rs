@@ -313,6 +313,13 @@ impl Record {
         }
     }
 
+    /// Notes that the next claim to end is its own. A value that could not be stored has ended the computation, and perhaps its record.
+    pub(super) fn releases(&mut self, claim: Claim) {
+        if self.claimed.is_none() {
+            self.rotation.claimed(claim);
+        }
+    }
+
     /// After a computation that was in vain. The entry has this many `watches` in all processes.
     /// Returns how many other processes wait; `None` if nobody waits at all.
     pub(super) fn step_back(&mut self, watches: usize) -> Option<usize> {

@@ -1,7 +1,7 @@
 //! The duty to compute one entry, and the three ways in which it ends: a value, a failure, or a release.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -37,13 +37,15 @@ use crate::names::check_tags;
 /// The tokio runtime in which the vacancy was obtained must still exist when it is dropped.
 pub struct Vacancy {
     pub(in crate::cache) cache: Cache,
-    /// The claim in the store; `None` if the store was unavailable.
+    /// The claim in the store; `None` if the store does not know the vacancy.
     pub(in crate::cache) lease: Option<ClaimLease>,
     pub(super) preconditions: TagPreconditions,
     /// The exclusive right to compute the value in this process.
     pub(in crate::cache) place: Place,
     /// Whether its caller has waited for another computation, which ended without a value.
     pub(in crate::cache) is_retry: bool,
+    /// Whether its caller has waited for `max_wait`, and another caller has the claim.
+    pub(in crate::cache) is_stand_in: bool,
     /// How long its caller has waited for it.
     pub(in crate::cache) waited: Duration,
     /// Whether its answer has data from before the vacancy. If that answer is voided, it is right for no waiter.
@@ -70,6 +72,7 @@ impl Vacancy {
             preconditions,
             place,
             is_retry: false,
+            is_stand_in: false,
             waited: Duration::ZERO,
             has_older_data: false.into(),
             steps_back: OnceLock::new(),
@@ -85,6 +88,7 @@ impl Vacancy {
             preconditions,
             place,
             is_retry,
+            is_stand_in: false,
             waited: Duration::ZERO,
             has_older_data: false.into(),
             steps_back: OnceLock::new(),
@@ -235,8 +239,10 @@ impl Vacancy {
             return;
         }
         _ = self.steps_back.set(true);
+        // An invalidation can end during the check, which therefore proves nothing for later calls.
+        let check = self.cache.inner.ongoing.in_process.place(self.place.key.clone()).id;
         if self.place.change(|record| record.flight.waiters > 0) && self.is_current(tags).await == Ok(true) {
-            self.place.change(|record| record.share_in_flight(ComputeOutcome::Value(value)));
+            self.place.change(|record| record.share_with_earlier(check, ComputeOutcome::Value(value)));
         } else {
             self.share_with_earlier(&Payload::Cbor(&value)).await;
         }
@@ -483,7 +489,7 @@ impl Vacancy {
 
     /// Notes that the answer has data from before the vacancy, such as the stale value.
     pub(crate) fn note_older_data(&self) {
-        self.has_older_data.store(true, Relaxed);
+        self.has_older_data.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// The stale value as CBOR, if there is one.

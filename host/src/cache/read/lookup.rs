@@ -36,7 +36,8 @@ impl Cache {
     /// If the store cannot be reached, the lookup retries until the wait is over. A wait of over 100 years, such as
     /// [`Duration::MAX`], never ends, and its caller needs a value in any case. So while the store is unavailable, such a caller gets a
     /// vacancy that is exclusive in its process only: see [`Vacancy::is_claimed`] and
-    /// [`CacheSettings::compute_without_store`](crate::cache::CacheSettings::compute_without_store).
+    /// [`CacheSettings::compute_without_store`](crate::cache::CacheSettings::compute_without_store). Such a caller also gets one after
+    /// [`CacheSettings::max_wait`](crate::cache::CacheSettings::max_wait).
     ///
     /// An entry that is damaged, has another type or was written by other stages counts as missing, and the vacancy replaces it:
     /// see [`CacheSettings::replace_unreadable`](crate::cache::CacheSettings::replace_unreadable). An entry stays if a newer release
@@ -61,7 +62,8 @@ impl Cache {
     /// whose keys overlap cannot deadlock if they fill or drop their vacancies before they ask again.
     ///
     /// An entry is also busy if its key has got a vacancy earlier in the list, or if the values before it have reached
-    /// [`CacheLimits::batch_bytes`](crate::cache::CacheLimits::batch_bytes).
+    /// [`CacheLimits::batch_bytes`](crate::cache::CacheLimits::batch_bytes). For a call without a deadline, missing entries are also
+    /// busy while other callers take turns on one of them, because its values keep being voided.
     ///
     /// # Errors
     /// [`Limit::Count`](crate::error::Limit::Count) for too many keys, and those of [`Cache::lookup`] for any of them. The

@@ -101,6 +101,18 @@ async fn newest_waiter_that_is_parked_delays_the_others_only_briefly() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn newest_batch_that_is_parked_in_an_outage_delays_the_others_once() {
+    let store = Arc::new(UnreliableStore::default());
+    store.go(true);
+    let (cache, keys) = (Caches::new(store).cache("pages").open().unwrap(), ["a", "b", "c", "d", "e"]);
+    let first = cache.lookup_many::<u8, _>(keys, Duration::MAX).await.unwrap();
+    let [mut older, mut parked] = [(); 2].map(|()| Box::pin(cache.lookup_many::<u8, _>(keys, Duration::MAX)));
+    assert!(poll!(&mut older).is_pending() && poll!(&mut parked).is_pending());
+    drop(first);
+    assert!(timeout(SECOND / 10, older).await.unwrap().unwrap().iter().all(|found| matches!(found, Found::Vacant(_))));
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_caller_does_not_wait_for_a_claim_that_has_ended_without_a_notification() {
     let [here, there] = near_and_far();
     let _replaced = vacancy(&there).await;

@@ -118,6 +118,14 @@ async fn max_wait_outlasts_a_second_computation_that_hangs_or_is_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn max_wait_tells_a_guest_not_to_share_its_value_with_later_callers() {
+    let cache = process(&Arc::default(), MAX_WAIT);
+    let (_hung, second) = (hang(&cache, "a").await, hang(&cache, "a").await);
+    let filled = contract::fill(vec![(&second, Bytes::from_static(&[1]))], contract::WriteOptions::default()).await;
+    assert_eq!(filled, [Ok(contract::Filling::Outdated)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn max_wait_leaves_bounded_lookups_and_slow_claims_alone() {
     let store = Arc::<UnreliableStore>::default();
     let cache = process(&store, MAX_WAIT);

@@ -23,7 +23,7 @@ const MAX_TEXT: usize = 1024;
 type Computed<T> = (Vec<T>, Option<Duration>);
 
 impl Cache {
-    /// The value of an entry. If there is none, one caller among all processes computes it, and the others wait as long as that takes. If
+    /// The value of an entry. If there is none, one caller among all processes computes it, and the others wait, up to the platform's `max_wait`. If
     /// the computation fails or its process dies, the next caller tries. With herd protection, the others get the old value meanwhile if
     /// there is one.
     ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::{Call, Entry, Held, claim_event, is_found_by_read};
 use crate::cache::Vacancy;
@@ -19,6 +19,9 @@ use crate::cache::read::rules::{Action, Event};
 use crate::clock::{MAX_TIME, Wait, after};
 use crate::error::Error;
 use crate::telemetry::long_wait::watch;
+
+/// How far apart the results of one batch can be. Each has a round trip of its own, perhaps to another node.
+const SIBLING_TIME: Duration = Duration::from_millis(50);
 
 /// How the wait for one entry has ended.
 enum Waited<T> {
@@ -44,12 +47,12 @@ impl Call<'_, '_> {
 
     /// Waits for all computations in this process. Their values are not kept, so a later call would not get them.
     async fn wait_in_process(&mut self, began: Instant) -> Result<(), Error> {
-        let cache = self.cache;
+        let (cache, mut chosen_until) = (self.cache, None);
         for position in 0..self.entries.len() {
             let Some((name, key, Action::WaitHere)) = self.at(position) else { continue };
             let mut outcome = None;
             if let Held::Waiter(place) = self.take_held(position) {
-                let running = pin!(place.outcome());
+                let running = pin!(place.outcome(&mut chosen_until));
                 outcome = tokio::select! {
                     biased;
                     closed = cache.inner.store.closed() => return Err(closed),
@@ -88,8 +91,7 @@ impl Call<'_, '_> {
                     }
                     ClaimReply::Shared(ComputeOutcome::Value(value)) => {
                         cache.inner.metrics.miss();
-                        // Boxed, so that a plain miss does not reserve room for a second wait.
-                        Box::pin(self.wait_for_siblings(&listeners, began, deadline)).await;
+                        wait_for_siblings(&listeners, deadline).await;
                         // Each guest gets a copy of its own.
                         self.reserved.reserve(value.len()).await;
                         (Event::Shared(ComputeOutcome::Value(value)), Held::Nothing)
@@ -108,28 +110,6 @@ impl Call<'_, '_> {
             {
                 self.report(position, Event::Shared(outcome), Held::Nothing);
             }
-        }
-    }
-
-    /// After one value that the store does not keep, waits for the others that this process is computing. The caller's next
-    /// lookup would begin too late for them.
-    async fn wait_for_siblings(&mut self, listeners: &[(usize, Place)], began: Instant, deadline: Option<Instant>) {
-        for (position, listener) in listeners {
-            if !listener.is_computed_for() {
-                continue;
-            }
-            let waited = tokio::select! {
-                biased;
-                _ = listener.news() => continue,
-                waited = self.wait_for(*position, began, deadline) => waited,
-            };
-            match waited {
-                Waited::Ended(Ok((ClaimReply::Shared(_), _))) => continue,
-                Waited::Ended(Ok((ClaimReply::Claimed(lease), _))) => self.report(*position, Event::Claimed, Held::Lease(lease)),
-                Waited::Overdue(place) => self.stand_in(*position, place),
-                Waited::Ended(_) => {}
-            }
-            return;
         }
     }
 
@@ -176,7 +156,9 @@ impl Call<'_, '_> {
         self.at(position).inspect(|(name, ..)| self.cache.count_overdue(name));
         self.cache.inner.metrics.miss();
         self.is_overdue = true;
-        self.report(position, Event::Overdue, Held::Vacancy(Vacancy::without_claim(self.cache.clone(), place, true)));
+        let mut vacancy = Vacancy::without_claim(self.cache.clone(), place, true);
+        vacancy.is_stand_in = true;
+        self.report(position, Event::Overdue, Held::Vacancy(vacancy));
     }
 
     /// Has the computation of an overdue call cover its other busy entries, each of which would otherwise take another `max_wait`.
@@ -220,6 +202,17 @@ impl Call<'_, '_> {
                     self.report(position, Event::Busy, Held::Nothing);
                 }
             }
+        }
+    }
+}
+
+/// After one value that the store does not keep, waits briefly for the others that this process is computing. The caller's next
+/// lookup would come too late for them.
+async fn wait_for_siblings(listeners: &[(usize, Place)], deadline: Option<Instant>) {
+    let end = deadline.into_iter().fold(after(Instant::now(), SIBLING_TIME), Instant::min);
+    for (_, listener) in listeners {
+        if listener.is_computed_for() && timeout_at(end, listener.news()).await.is_err() {
+            return;
         }
     }
 }
