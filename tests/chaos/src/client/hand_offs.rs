@@ -1,8 +1,8 @@
 //! Records how locks reach their waiters, and causes hand-offs of each kind in the calm phase at the end of a run.
 //!
 //! The library counts notifications and polls, but not by the kind of lock. It counts them on the runtime of the waiter,
-//! so each kind has a thread with a runtime of its own in the calm phase. The workers keep sharing one runtime, as the
-//! tasks of a service do: the store's time limits and batches depend on that.
+//! unless several runtimes share a `Locks`. So each kind has its own thread, runtime and `Locks` in the calm phase. The workers
+//! keep sharing one runtime, as the tasks of a service do: the store's time limits and batches depend on that.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -41,9 +41,9 @@ pub(super) fn start_recording() -> Result<()> {
 ///
 /// These locks have names of their own, but use the connections that have been through the faults. The kinds are
 /// spread over the shards. A lock of each kind on each shard would overload a busy machine.
-pub(super) fn take_turns(kinds: &[LockKind], locks: &Locks, mut random: fastrand::Rng) -> Result<JoinSet<()>> {
+pub(super) fn take_turns(kinds: &[(LockKind, Locks)], mut random: fastrand::Rng) -> Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
-    for (&kind, tag) in kinds.iter().zip(TAGS.iter().cycle()) {
+    for (&(kind, ref locks), tag) in kinds.iter().zip(TAGS.iter().cycle()) {
         let names: Vec<_> = kind.locks_with_tag(tag).iter().map(|name| format!("calm-{name}")).collect();
         let lock = AnyLock::new(kind, locks, &names, kind.calm_options());
         tasks.spawn_on(hold_repeatedly(lock, random.fork()), &start_runtime(kind)?);
@@ -51,7 +51,7 @@ pub(super) fn take_turns(kinds: &[LockKind], locks: &Locks, mut random: fastrand
     Ok(tasks)
 }
 
-/// The runtime lasts as long as the process, because it may drive a connection that the workers use too.
+/// The runtime lasts as long as the process, because it releases the last guard of its kind.
 fn start_runtime(kind: LockKind) -> Result<Handle> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();

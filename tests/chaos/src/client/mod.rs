@@ -80,7 +80,9 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     };
-    let locks = Locks::new(store.clone()).with_full_lease(!options.trust_grants);
+    let open_locks = || Locks::new(store.clone()).with_full_lease(!options.trust_grants);
+    let locks = open_locks();
+    let calm_locks: Vec<_> = options.kind.iter().map(|kind| (*kind, open_locks())).collect();
     let log = EventLog::new(options.process);
     let mut tasks = tokio::task::JoinSet::new();
     let caches = Caches::new(store);
@@ -100,13 +102,18 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     // The workers take seconds to finish their last attempts, so the calm phase does not wait for them.
     let calm_phase = async {
         stop.wait_for(|stop| *stop).await?;
-        let mut turns = hand_offs::take_turns(&options.kind, &locks, fastrand::Rng::with_seed(options.seed))?;
+        let mut turns = hand_offs::take_turns(&calm_locks, fastrand::Rng::with_seed(options.seed))?;
         exit.wait_for(|exit| *exit).await?;
         turns.shutdown().await;
         Ok(())
     };
     tokio::try_join!(work, calm_phase)?;
-    tokio::time::timeout(BACKGROUND_RELEASE_LIMIT, locks.wait_idle()).await?;
+    let released = async {
+        for locks in calm_locks.iter().map(|(_, locks)| locks).chain([&locks]) {
+            locks.wait_idle().await;
+        }
+    };
+    tokio::time::timeout(BACKGROUND_RELEASE_LIMIT, released).await?;
     Ok(())
 }
 
