@@ -86,7 +86,7 @@ def changed(dice, old, new):
 
 
 def update(sdk, data, wanted, new, seed):
-    options = {} if sdk is released_guest else {"plain": False, "replace": False}
+    options = {"plain": False, "replace": False}
     attempt = sdk._attempt.Attempt(lambda old: changed(random.Random(seed), old, copy.deepcopy(new)), data, None, wanted, **options)
     return attempt.encode(may_be_exact=seed < 0.8), attempt.result
 
