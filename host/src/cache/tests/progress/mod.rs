@@ -12,7 +12,8 @@ pub(crate) mod workload;
 
 /// Each number of processes comes three times.
 pub(crate) const SEEDS: Range<u64> = 0..12;
-pub(crate) const FURTHER_SEEDS: Range<u64> = 12..100;
+/// A seed costs about 5 s of CPU for all ways together. After a change of the rules, try the range up to 100.
+pub(crate) const FURTHER_SEEDS: Range<u64> = 12..20;
 
 const DISTURBANCES: [Disturbance; 6] = [
     Disturbance::Slow,
