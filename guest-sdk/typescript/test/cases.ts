@@ -225,8 +225,8 @@ export const CASES: Record<string, Case> = {
     let computations = 0;
     const compute = async () => {
       const number = ++computations;
-      await cache.invalidateTag("t");
       await sleep(5);
+      await cache.invalidateTag("t");
       return number;
     };
     equal(await Promise.all([1, 2, 3, 4].map(() => cache.getOrCompute("page", compute, { tags: ["t"] }))), [1, 2, 2, 2]);
