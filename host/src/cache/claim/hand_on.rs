@@ -1,4 +1,4 @@
-//! What follows a computation that leaves no value in the store: who gets its result, and who computes next.
+//! Hands the result and the claim of a computation on to its waiters, if it leaves no value in the store.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

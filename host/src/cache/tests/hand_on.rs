@@ -1,4 +1,4 @@
-//! Who is served after a computation that leaves no value in the store. The steady workloads are in `progress`.
+//! The waiters of a computation that leaves no value in the store. The steady workloads are in `progress`.
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt as _, poll};

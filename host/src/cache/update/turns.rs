@@ -39,7 +39,7 @@ type Place = (Instant, u64);
 
 #[derive(Debug, Default)]
 struct Order {
-    /// Who has the turn, and since when.
+    /// The holder of the turn, and when its turn began.
     holder: Option<(Place, Instant)>,
     waiters: BTreeMap<Place, oneshot::Sender<()>>,
     next_number: u64,
