@@ -80,6 +80,7 @@ pub(crate) struct Options {
     http_cache: Option<String>,
 
     /// How long a handler can take until its response begins, from the last part of the request that it has read. By default 30s.
+    /// In overload, a request that would miss it gets 503.
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero)]
     timeout: Option<Duration>,
 

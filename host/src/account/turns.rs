@@ -101,7 +101,6 @@ impl Turns {
     }
 
     /// [`Turns::take`] for a caller that brings the limit along. That is seldom a new one.
-    #[cfg(feature = "http")]
     pub(crate) fn take_within(self: &Arc<Self>, max: usize, rank: Rank) -> Result<Permit, Receiver<Permit>> {
         let mut state = lock(&self.state);
         if state.count.max == Some(max) {

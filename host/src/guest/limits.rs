@@ -52,7 +52,7 @@ pub struct CallLimits {
     pub min_retry: Duration,
     /// How long an HTTP handler can take until its response begins, and how long it can go on after the response has ended. 30 s by
     /// default. It counts from the last part of the request that the handler has read, so an upload that makes progress is not cut
-    /// off. Only the `deadline` limits the response itself.
+    /// off. Only the `deadline` limits the response itself. In overload, a request that would miss this time gets 503 before it runs.
     pub http_response: Duration,
     /// The largest body of an HTTP request, in bytes. 16 MiB by default.
     pub http_body: u64,

@@ -141,16 +141,18 @@ pub enum GuestError {
         /// The stack at the throw, one line for each frame; empty if unknown.
         backtrace: String,
     },
-    /// So many calls of the guest wait for a processor that this one would miss its deadline. Nothing of the call has run, so it is
-    /// safe to repeat.
+    /// So many calls of the guest wait for a processor that this one would miss its time limit. Nothing of the call has run, so it
+    /// is safe to repeat.
     #[error(
-        "the guest {guest:?} is overloaded, so this call would miss its `deadline` and was not started: try again later, \
+        "the guest {guest:?} is overloaded, so this call would miss its `{setting}` and was not started: try again later, \
          or give its tenant more `cores` or more processes"
     )]
     #[non_exhaustive]
     Overloaded {
         /// The guest's name.
         guest: String,
+        /// The time limit that the call would miss: `deadline`, or `http_response` for a request.
+        setting: &'static str,
     },
 }
 

@@ -23,6 +23,7 @@ const RETURNED: &str = "returned";
 pub fn describe() {
     crate::account::metrics::describe();
     crate::engine::budget::metrics::describe();
+    super::call::refusal::describe();
     to_recorders! {
         describe_counter!(STARTS, Unit::Count, "instances of guests that were started");
         describe_gauge!(RUNNING, Unit::Count, "guests that run");

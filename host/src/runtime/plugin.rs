@@ -32,7 +32,7 @@ use wasmtime::Store;
 use wasmtime::component::{Accessor, InstancePre, Linker};
 
 use super::call::Call;
-use super::call::permits::Permits;
+use super::call::ranking::Origin;
 use super::error::GuestError;
 use super::instance::Sandbox;
 use super::instance::pool::{Pool, Ticket};
@@ -233,7 +233,7 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut call = self.loaded.admit(&self.settings).await?;
+        let mut call = self.loaded.admit(&self.settings, Origin::Call).await?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let work = async move { start.await?.perform(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
         self.loaded.run(call, Box::pin(work)).await
@@ -248,7 +248,7 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut call = self.loaded.admit(&self.settings).await?;
+        let mut call = self.loaded.admit(&self.settings, Origin::Call).await?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let work =
             async move { start.await?.perform_concurrent(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
@@ -260,14 +260,15 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let mut call = self.loaded.admit(&self.settings).await?;
+        let mut call = self.loaded.admit(&self.settings, Origin::Call).await?;
         let start = self.starting(&mut call, true).await?;
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
         let live = self.loaded.run(call, Box::pin(work)).await?;
-        let access = live.with(|live| GuestState::of(live.0.sandbox.store.data()).system_access.clone()).flatten();
+        let look = |live: &mut Live<W>| (GuestState::of(live.0.sandbox.store.data()).system_access.clone(), live.holds_locks());
+        let (access, holds_locks) = live.with(look).unwrap_or_default();
         let watch = access.map(|access| IdleWatch::new(&self.loaded.tenant, access, &live));
-        Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live), watch })
+        Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live), holds_locks, watch })
     }
 
     /// An instance that may have served other calls, once it is awaited.
@@ -296,8 +297,9 @@ impl<W: PluginWorld> Plugin<W> {
     fn start_missing(&self) {
         for warm in self.pool.missing(&self.loaded) {
             let Ok(build) = self.builds.present(&self.loaded) else { return };
-            let (plugin, call) = (self.clone(), self.loaded.admit_start(&self.settings, None, None));
+            let Some(Ok(call)) = self.loaded.admit(&self.settings, Origin::WarmStart).now_or_never() else { return };
             let Some(capacity) = self.loaded.reserve_warm(&call, &build.code) else { return };
+            let plugin = self.clone();
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
                 let Ok(mut sandbox) = plugin.loaded.sandbox(capacity, plugin.settings.clone(), &build.code) else { return };
@@ -348,6 +350,8 @@ pub struct PluginInstance<W> {
     settings: GuestRun,
     /// `None` after a call that did not return.
     live: Option<Arc<Held<Live<W>>>>,
+    /// As its last call has left it. Asking the instance would cost each call a mutex.
+    holds_locks: bool,
     /// `None` if it can have neither files nor sockets.
     watch: Option<Arc<IdleWatch<Live<W>>>>,
 }
@@ -396,18 +400,11 @@ impl<W: PluginWorld> PluginInstance<W> {
     where
         F: Future<Output = Result<(Live<W>, R), GuestError>> + Send + 'static,
     {
-        let live = &self.live;
-        let is_holder = || live.as_ref().and_then(|held| held.with(|live| live.0.sandbox.holds_locks())).unwrap_or(false);
-        let mut call = match self.loaded.admit_with(&self.settings, Permits::default(), is_holder).await {
-            Ok(call) => call,
-            Err(why) => {
-                if is_holder() {
-                    self.live = None;
-                }
-                return Err(why);
-            }
-        };
-        (call.keeps_instance, call.holds_locks) = (true, self.loaded.placement.has_moved() && is_holder());
+        let origin = Origin::Instance { holds_locks: self.holds_locks && self.live.is_some() };
+        let call = self.loaded.admit(&self.settings, origin).await.inspect_err(|_| {
+            // Other calls may wait for its locks.
+            self.live.take_if(|held| held.with(Live::holds_locks).unwrap_or(false));
+        })?;
         let held = self.live.take().ok_or_else(|| {
             GuestError::start(&self.loaded.name, "this instance has ended in an earlier call: start another one")
         })?;
@@ -417,10 +414,12 @@ impl<W: PluginWorld> PluginInstance<W> {
         live.0.sandbox.renew_limits();
         let performing = perform(live);
         let work = async move {
-            let (live, answer) = performing.await?;
-            Ok((held.put(live).ok().map(|()| held), answer))
+            let (mut live, answer) = performing.await?;
+            let holds_locks = live.holds_locks();
+            Ok((held.put(live).ok().map(|()| held), holds_locks, answer))
         };
-        let (live, answer) = self.loaded.run(call, Box::pin(work)).await?;
+        let (live, holds_locks, answer) = self.loaded.run(call, Box::pin(work)).await?;
+        self.holds_locks = holds_locks;
         // A withdrawal at the end of the call has found the place of the instance empty.
         self.live = live.filter(|_| self.check_rights().is_ok());
         Ok(answer)
@@ -445,6 +444,10 @@ impl<W> AsMut<Sandbox> for Live<W> {
 }
 
 impl<W: PluginWorld> Live<W> {
+    fn holds_locks(&mut self) -> bool {
+        self.0.sandbox.holds_locks()
+    }
+
     /// Ends the instance, unless it has a ticket and can serve another call.
     fn end_call<R>(self, ticket: Option<Ticket<Self>>, answer: R) -> R {
         if let Some(ticket) = ticket {

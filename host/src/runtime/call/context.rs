@@ -5,11 +5,10 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use super::compute_threads::Clock;
 use super::meter::Meters;
-use super::permits::{OccupiedTurn, Permits};
+use super::permits::{OccupiedTurn, Permits, SharedLimits};
 use crate::account::turns::{CHAIN, Turns};
 use crate::guest::Caller;
 use crate::runtime::error::GuestError;
-use crate::runtime::load::Loaded;
 use crate::util::weak_set::WeakSet;
 
 tokio::task_local! {
@@ -42,8 +41,8 @@ pub(crate) struct CallContext {
 }
 
 impl CallContext {
-    pub(super) fn new(loaded: &Loaded, outer: Option<Arc<Self>>, permits: &Permits, meters: Meters) -> Arc<Self> {
-        let (caller, turns) = (Caller::new(loaded.account().id(), &loaded.name), Arc::clone(&loaded.tenant.state.calls));
+    pub(super) fn new(limits: &impl SharedLimits, outer: Option<Arc<Self>>, permits: &Permits, meters: Meters) -> Arc<Self> {
+        let (caller, turns) = (Caller::new(limits.account().id(), limits.guest()), Arc::clone(limits.calls()));
         let occupied = permits.turn.as_ref().map_or_else(Weak::new, Arc::downgrade);
         Arc::new(Self { caller, meters, turns, loan: OnceLock::new(), occupied, outer, upstreams: WeakSet::default() })
     }

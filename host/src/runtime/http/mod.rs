@@ -42,7 +42,8 @@ use wasmtime_wasi_http::handler::ProxyPre;
 use wasmtime_wasi_http::{p2, p3};
 
 use super::call::Call;
-use super::call::permits::Permits;
+use super::call::ranking::{Origin, RequestLimits};
+use super::call::refusal::{Reason, Refusal};
 use super::error::GuestError;
 use super::instance::pool::Pool;
 use super::instance::state::Host;
@@ -234,10 +235,10 @@ impl HttpGuest {
                 }
                 response
             }
-            Err(refusal) => {
-                tracing::warn!(tenant, guest, status = refusal.status.as_u16(), "{}", refusal.why);
-                spans::fail(&span, refusal.error.as_ref().map_or(refusal.status.as_str(), |why| why.error_type()));
-                refusal.into_response()
+            Err(failure) => {
+                tracing::warn!(tenant, guest, status = failure.status.as_u16(), "{}", failure.why);
+                spans::fail(&span, failure.error.as_ref().map_or(failure.status.as_str(), |why| why.error_type()));
+                failure.into_response()
             }
         };
         step.end_unrecorded();
@@ -250,7 +251,7 @@ impl HttpGuest {
         self.0.turns.ended().await;
     }
 
-    async fn answer<B>(&self, request: Request<B>) -> Result<Response<ResponseBody>, Refusal>
+    async fn answer<B>(&self, request: Request<B>) -> Result<Response<ResponseBody>, Failure>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
@@ -262,14 +263,11 @@ impl HttpGuest {
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
         let Shared { loaded, settings, turns, .. } = &*self.0;
-        let permits = Permits::of_request(loaded, settings, turns, http_concurrency, http_wait).await.ok_or_else(|| {
-            let why = format!("{http_concurrency} requests are being handled, which is the limit");
-            let closed = loaded.account().check_open().err().map(|why| failed(&loaded.closed(why)));
-            closed.unwrap_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
-        })?;
+        let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
+        let call = loaded.admit(settings, Origin::Request(&limits)).await.map_err(refused)?;
         let (head, response) = oneshot::channel();
         let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
-        let mut handler = self.start(exchange, permits, http_response).await.map_err(|why| failed(&why))?;
+        let mut handler = self.start(exchange, call, http_response).await.map_err(|why| failed(&why))?;
         let response = match in_time(http_response, &progress, handler.head(response)).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
@@ -283,16 +281,16 @@ impl HttpGuest {
             Ok(Err(oneshot::Canceled)) => {
                 return Err(match handler.end().await {
                     Some(Err(why)) => failed(&why),
-                    _ => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "the handler returned without a response"),
+                    _ => Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "the handler returned without a response"),
                 });
             }
             Err(_) if progress.waits_for_client.load(Relaxed) => {
                 let why = format!("the client sent no part of its request for {http_response:?}");
-                return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, why));
+                return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, why));
             }
             Err(_) => {
                 let why = format!("the handler did not respond within {http_response:?}");
-                return Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, why));
+                return Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
         };
         let account = Arc::clone(self.0.loaded.account());
@@ -302,9 +300,8 @@ impl HttpGuest {
     }
 
     /// `rest` is how long the handler can go on after its response.
-    async fn start(&self, exchange: Exchange, permits: Permits, rest: Duration) -> Result<Handler, GuestError> {
-        let Shared { loaded, settings, pool, is_inline, .. } = &*self.0;
-        let mut call = loaded.admit_with(settings, permits, || false).await?;
+    async fn start(&self, exchange: Exchange, mut call: Call, rest: Duration) -> Result<Handler, GuestError> {
+        let Shared { loaded, pool, is_inline, .. } = &*self.0;
         let (instance, ticket) = match pool.begin_call(loaded, call.reuse) {
             (Some(instance), ticket) => (instance, ticket),
             (None, ticket) => (Box::pin(self.new_instance(&mut call)).await?, ticket),
@@ -357,8 +354,8 @@ fn handler(component: &Component, link: impl FnOnce() -> Result<InstancePre<Host
 }
 
 /// Gives the URI the scheme and the host, by which WASI 0.3 tells them to handlers.
-fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Refusal> {
-    let refuse = |why: &str| Refusal::new(StatusCode::BAD_REQUEST, why);
+fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Failure> {
+    let refuse = |why: &str| Failure::new(StatusCode::BAD_REQUEST, why);
     let scheme = request.extensions().get::<Scheme>();
     if request.uri().authority().is_none() || scheme.is_some() {
         let scheme = scheme.cloned().unwrap_or(Scheme::HTTP);
@@ -376,11 +373,16 @@ fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Refusal> {
     Ok(request)
 }
 
-fn too_large(max: u64) -> Refusal {
-    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body of the request is over {max} bytes"))
+fn too_large(max: u64) -> Failure {
+    Failure::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body of the request is over {max} bytes"))
 }
 
-fn failed(why: &GuestError) -> Refusal {
+fn refused(Refusal { reason, error }: Refusal) -> Failure {
+    // This limit is the handler's own, so its response has no error of a guest.
+    Failure { error: (reason != Reason::HttpConcurrency).then(|| error.clone()), ..failed(&error) }
+}
+
+fn failed(why: &GuestError) -> Failure {
     let status = match why {
         GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => StatusCode::GATEWAY_TIMEOUT,
         GuestError::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
@@ -389,18 +391,18 @@ fn failed(why: &GuestError) -> Refusal {
         }
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    Refusal { error: Some(why.clone()), ..Refusal::new(status, why.to_string()) }
+    Failure { error: Some(why.clone()), ..Failure::new(status, why.to_string()) }
 }
 
 /// Why a request has no response of the handler.
 #[derive(Debug)]
-struct Refusal {
+struct Failure {
     status: StatusCode,
     why: String,
     error: Option<GuestError>,
 }
 
-impl Refusal {
+impl Failure {
     fn new(status: StatusCode, why: impl Into<String>) -> Self {
         Self { status, why: why.into(), error: None }
     }
@@ -460,7 +462,7 @@ mod tests {
         if let Some(scheme) = scheme {
             request.extensions_mut().insert(scheme);
         }
-        with_host(request).map(|request| request.uri().to_string()).map_err(|refusal| refusal.why)
+        with_host(request).map(|request| request.uri().to_string()).map_err(|failure| failure.why)
     }
 
     #[test]

@@ -17,13 +17,13 @@ use crate::engine::{CompiledComponent, Replaceable};
 use crate::error::{Error, Invalid};
 use crate::runtime::call::Call;
 use crate::runtime::call::context::CallContext;
-use crate::runtime::call::supervisor::Deadline;
+use crate::runtime::call::ranking::Origin;
 use crate::runtime::error::GuestError;
 use crate::runtime::instance::Sandbox;
 use crate::runtime::instance::pool::Changes;
 use crate::runtime::instance::state::Host;
 use crate::runtime::run::GuestRun;
-use crate::runtime::{CallMeter, ComponentDigest, ComponentSource, Tenant};
+use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
 
 /// How long a trial start can take if the policy has no deadline.
 const LONGEST_START: Duration = Duration::from_secs(30);
@@ -176,9 +176,9 @@ async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build
     let _one = if CallContext::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
     let deadline = loaded.deadline(&run);
-    let outer = loaded.outer_call().map_err(Failure::Tried)?;
-    let mut call = loaded.admit_start(&run, outer, deadline.map(CallMeter::with_processor_time).as_ref());
-    call.deadline = Some(Deadline::after(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE))));
+    let timeout = deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE));
+    let origin = Origin::TrialStart { timeout, processor_time: deadline };
+    let mut call = loaded.admit(&run, origin).await.map_err(|why| Failure::Tried(why.error))?;
     let capacity = loaded.reserve(&mut call, &build.code, None, false).await;
     let mut sandbox = capacity.and_then(|capacity| loaded.sandbox(capacity, run, &build.code)).map_err(|why| match why {
         // There is no room for an instance, or the grant is wrong.

@@ -15,6 +15,7 @@ use futures_util::future::BoxFuture;
 
 use self::rules::{Answer, CallId, GuestId, Rules, Terms, Time, Turn};
 use super::compute_threads::{Clock, note_resumed};
+use super::refusal::Overload;
 use crate::account::Account;
 use crate::runtime::GuestError;
 use crate::util::lock;
@@ -81,14 +82,18 @@ pub(crate) struct GuestQueue {
 
 /// How the scheduler treats a call.
 pub(crate) struct Treatment<T> {
+    /// The earlier of `deadline` and `http_response`. A response that has begun can outlive it.
     pub(crate) deadline: Option<tokio::time::Instant>,
     /// Another call or a load waits for it.
     pub(crate) is_awaited: bool,
     /// Its first turn shows whether it does.
     pub(crate) may_hold_locks: bool,
-    /// Makes its result if it is refused. Without this, it never is.
-    pub(crate) refusal: Option<fn(GuestError) -> T>,
+    /// Without this, it is never refused.
+    pub(crate) refusal: Option<(Overload, Failed<T>)>,
 }
+
+/// Makes the result of a call that is refused.
+type Failed<T> = fn(GuestError) -> T;
 
 impl<T> Default for Treatment<T> {
     fn default() -> Self {
@@ -110,10 +115,9 @@ impl GuestQueue {
         self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, now)))
     }
 
-    /// Counts a refusal for its tenant, and returns the error.
-    pub(super) fn refusal(&self) -> GuestError {
-        self.account.iter().for_each(|account| account.count_refusal("overload"));
-        GuestError::Overloaded { guest: self.name.to_string() }
+    /// Reports the refusal of a call that has waited, and returns the error.
+    fn refusal(&self, overload: Overload) -> GuestError {
+        overload.refuse(self.account.as_deref(), &self.name).error
     }
 
     /// Its tenant, if that has used more than its cores.
@@ -131,8 +135,8 @@ impl GuestQueue {
         let waker = Waker::from(Arc::new(CallWaker(place.id)));
         let mut holds_locks = false;
         loop {
-            if let (Answer::Refused, Some(refusal)) = (place.turn(self).await, refusal) {
-                return refusal(self.refusal());
+            if let (Answer::Refused, Some((overload, failed))) = (place.turn(self).await, refusal) {
+                return failed(self.refusal(overload));
             }
             note_resumed(Some(Instant::now()));
             let clock = Clock::of_thread();
