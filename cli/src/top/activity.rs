@@ -122,7 +122,7 @@ pub(super) struct Activity {
     pub(super) lock_waits: Waits,
     pub(super) cache_waits: Waits,
     pub(super) fallbacks: f64,
-    /// Fallbacks, lost locks and failed calls of caches, by their names on the screen.
+    /// Fallbacks, lost locks, failed calls of caches and refused calls of guests, by their names on the screen.
     pub(super) faults: BTreeMap<String, f64>,
     /// The busiest are first in these two.
     pub(super) caches: Vec<(String, Reads)>,
@@ -174,6 +174,7 @@ fn faults(samples: &Samples) -> BTreeMap<String, f64> {
         ("fallbacks_total", "kind", ""),
         ("lock_lost_total", "reason", "lost lock: "),
         ("cache_errors_total", "stage", "cache error: "),
+        ("guest_refusals_total", "reason", "refused: "),
     ];
     let named = kinds.into_iter().flat_map(|(metric, label, title)| {
         samples.by(metric, label).into_iter().map(move |(kind, count)| (format!("{title}{kind}"), count))
@@ -287,6 +288,16 @@ pub(super) mod tests {
         let history = history(&[["lock_long_waits 3"], ["lock_long_waits 1; fallbacks_total{kind=\"reconnect\"} 1"]]);
         assert_eq!((history.now().unwrap().fallbacks, history.fault_totals()["reconnect"]), (0.5, 1.0));
         assert_eq!(history.problems(), ["calls in a long wait for a lock: 1"]);
+    }
+
+    #[test]
+    fn refusals_are_shown_by_reason() {
+        let page = |count| format!("guest_refusals_total{{reason=\"overload\"}} {count}");
+        let history = history(&[[&page(10)], [&page(16)]]);
+        assert_eq!(
+            (history.now().unwrap().faults["refused: overload"], history.fault_totals()["refused: overload"]),
+            (3.0, 16.0)
+        );
     }
 
     #[test]
