@@ -7,9 +7,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+// Runtimes with paused clocks can share the budget, so only its simulation has tokio's clock.
+#[cfg(not(test))]
+use std::time::Instant;
 
 use tokio::sync::oneshot;
+#[cfg(test)]
+use tokio::time::Instant;
 
 use self::ledger::Ledger;
 pub(crate) use self::ledger::{Amount, Purpose};
@@ -21,6 +26,8 @@ use crate::util::weak_set::WeakSet;
 mod ledger;
 pub(crate) mod metrics;
 mod reading;
+#[cfg(test)]
+mod simulated;
 
 /// The one budget of this process.
 pub(crate) static BUDGET: LazyLock<ProcessBudget> = LazyLock::new(|| ProcessBudget::new(Reading::take));
@@ -40,6 +47,8 @@ const ASKED: usize = 256;
 
 pub(crate) struct ProcessBudget {
     read_system: fn() -> Option<Reading>,
+    /// [`RECENT`], except in the simulation that shows the stall without these readings.
+    waiters_read_after: Duration,
     state: Mutex<State>,
     has_waiters: AtomicBool,
     spare: WeakSet<dyn SpareInstances>,
@@ -83,7 +92,13 @@ impl ProcessBudget {
         let mut ledger = Ledger::default();
         ledger.capacity = read_system().unwrap_or_else(Reading::assumed).capacity(Amount::default());
         let state = State { ledger, read_at: Instant::now(), used_at_reading: Amount::default(), queues: BTreeMap::new() };
-        Self { read_system, state: Mutex::new(state), has_waiters: AtomicBool::new(false), spare: WeakSet::default() }
+        Self {
+            read_system,
+            waiters_read_after: RECENT,
+            state: Mutex::new(state),
+            has_waiters: AtomicBool::new(false),
+            spare: WeakSet::default(),
+        }
     }
 
     pub(crate) fn add_spare<S: SpareInstances + 'static>(&self, spare: &Arc<S>) {
@@ -138,11 +153,11 @@ impl ProcessBudget {
         Err(why)
     }
 
-    /// Keeps the reading recent until a waiter has its answer. A reading counts an instance that begins and ends meanwhile as the
+    /// Keeps the reading recent until a waiter has its answer. A reading counts an instance that begins or ends meanwhile as the
     /// service's own use. If all running calls then wait for inner ones, nothing else would correct it.
     async fn read_until(&'static self, answer: &mut oneshot::Receiver<Share>) -> Option<Share> {
         loop {
-            if let Ok(share) = tokio::time::timeout(RECENT, &mut *answer).await {
+            if let Ok(share) = tokio::time::timeout(self.waiters_read_after, &mut *answer).await {
                 return share.ok();
             }
             let state = lock(&self.state);

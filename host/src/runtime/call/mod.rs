@@ -37,6 +37,8 @@ pub(super) mod ranking;
 pub(super) mod refusal;
 pub(super) mod relay;
 pub(super) mod scheduler;
+#[cfg(test)]
+mod simulation;
 pub(super) mod supervisor;
 
 /// The most hosts that the log names for a missed deadline.
