@@ -152,6 +152,18 @@ async fn http_guest_that_does_not_respond_in_time_is_ended() {
 }
 
 #[tokio::test]
+async fn http_response_that_has_begun_outlives_its_time_limit_among_guests_that_compute() {
+    const LIMIT: Duration = Duration::from_secs(4);
+    let runtime = runtime("memory:").await;
+    let guest = load_under(&runtime, "test-http", limited(CallLimits::default().http_response(LIMIT))).await;
+    // After this request, the next one begins in the scheduler.
+    assert_eq!(get(&guest, "/loop").await.0, 504);
+    let response = send(&guest, "/big/3000000").await;
+    tokio::time::sleep(LIMIT + Duration::from_secs(1)).await;
+    assert_eq!(response.collect().await.unwrap().to_bytes().len(), 3_000_000);
+}
+
+#[tokio::test]
 async fn http_request_over_the_limit_is_told_to_come_again() {
     let runtime = runtime("memory:").await;
     let guard = runtime.locks().lock("busy").try_acquire().await.unwrap().unwrap();

@@ -17,6 +17,7 @@ pub(crate) mod platform;
 mod policies;
 pub(crate) mod promises;
 mod quotas;
+mod refusals;
 mod reports;
 pub(crate) mod reuse;
 pub(crate) mod settings;
