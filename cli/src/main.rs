@@ -66,6 +66,7 @@ fn main() -> ExitCode {
     if matches!(cli.command, Command::Run(_) | Command::Serve(_) | Command::Call(_)) {
         system::raise_descriptor_limit();
     }
+    bellwether::runtime::set_guest_priority(cli.settings.guest_priority.into());
     let _logging = output::init_logging(&cli.settings, &cli.command);
     let status = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(tokio) => {

@@ -27,7 +27,7 @@ pub(crate) const PROBE: &str = "probe";
 const EVERYWHERE: &str = "Options of every command";
 
 /// The options of [`Settings`] that can come from the environment, with their variables.
-pub(crate) const VARIABLES: [(&str, &str); 7] = [
+pub(crate) const VARIABLES: [(&str, &str); 8] = [
     ("lock_store", "BELLWETHER_LOCK_STORE"),
     ("lock_password_file", "BELLWETHER_LOCK_PASSWORD_FILE"),
     ("store", "BELLWETHER_STORE"),
@@ -35,6 +35,7 @@ pub(crate) const VARIABLES: [(&str, &str); 7] = [
     ("prefix", PREFIX),
     ("config", "BELLWETHER_CONFIG"),
     ("log_format", "BELLWETHER_LOG_FORMAT"),
+    ("guest_priority", "BELLWETHER_GUEST_PRIORITY"),
 ];
 
 const PREFIX: &str = "BELLWETHER_PREFIX";
@@ -76,6 +77,11 @@ pub(crate) struct Settings {
     #[arg(long, global = true, help_heading = EVERYWHERE, hide_short_help = true)]
     trap_unknown_imports: bool,
 
+    /// The priority of guests that compute, and of their compiler.
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "PRIORITY", env = "BELLWETHER_GUEST_PRIORITY")]
+    #[arg(value_enum, default_value_t, hide_short_help = true)]
+    pub(crate) guest_priority: Priority,
+
     /// Logs more to stderr; -vv logs details, -vvv everything.
     #[arg(short, long, global = true, help_heading = EVERYWHERE, action = ArgAction::Count)]
     pub(crate) verbose: u8,
@@ -84,6 +90,25 @@ pub(crate) struct Settings {
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FORMAT", env = "BELLWETHER_LOG_FORMAT")]
     #[arg(value_enum, default_value_t, hide_short_help = true)]
     pub(crate) log_format: LogFormat,
+}
+
+/// The values of `--guest-priority`.
+#[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
+pub(crate) enum Priority {
+    /// Other threads and processes come first.
+    #[default]
+    Low,
+    /// For a machine that other processes keep busy, where guests would starve.
+    Normal,
+}
+
+impl From<Priority> for bellwether::runtime::GuestPriority {
+    fn from(priority: Priority) -> Self {
+        match priority {
+            Priority::Low => Self::Low,
+            Priority::Normal => Self::Normal,
+        }
+    }
 }
 
 impl Settings {

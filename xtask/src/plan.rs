@@ -38,6 +38,8 @@ pub(crate) enum Check {
     Connector,
     /// All single faults of the search, and more pairs.
     FullSearch,
+    /// The scheduler's simulation with further seeds, against round robin.
+    Scheduler,
     /// A service on each topology, for long enough to show a leak.
     Soak,
     /// Stores and locks on the oldest and the newest server.
@@ -100,6 +102,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["host/src/store/", "host/src/lock/", "host/src/cache/", "tests/chaos/"], &[FullSearch]),
         (&["cli/src/", "cli/tests/", "cli/build.rs", "examples/", "stages/", "tests/"], &[OtherSystems]),
         (&["host/src/engine/", "host/src/runtime/", "cli/src/call/", "examples/plugins/tickets/"], &[Aarch64]),
+        (&["host/src/runtime/call/scheduler/"], &[Scheduler]),
         (&["tests/bench/"], &[BenchPeers]),
         (&["host/src/oci/", "host/src/runtime/load/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
         (&["deploy/"], &[DeployFiles, Dashboard]),

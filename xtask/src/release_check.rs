@@ -99,6 +99,7 @@ fn work_of(check: Check) -> Work {
         Check::SplitComponents => Work::Jobs(|steps| Ok(vec![split_components(steps)?])),
         Check::Oras => Work::Jobs(|steps| exchange_with_oras(steps).map(Vec::from_iter)),
         Check::Dashboard => Work::Jobs(|steps| deploy::dashboard(steps).map(Vec::from_iter)),
+        Check::Scheduler => Work::Beside(scheduler),
         Check::Compatibility => Work::Beside(compatibility::programs),
         Check::Semver => Work::Beside(compatibility::public_items),
         Check::RedisAlone => Work::Beside(|steps| steps.step("the library with redis alone", || check_features(steps, "redis"))),
@@ -173,6 +174,18 @@ fn split_components(steps: &Steps) -> Result<Job> {
         command.env("BELLWETHER_TEST_SPLIT_EVERYTHING", "1");
     }
     Ok(job)
+}
+
+/// The simulation has a clock of its own, so a busy machine changes nothing.
+fn scheduler(steps: &Steps) -> Result<()> {
+    let programs = test_programs::build(steps, &["--lib"])?;
+    let library = programs.iter().find(|it| it.package.ends_with("host")).context("the library has no test program")?;
+    steps.step("the scheduler against round robin", || {
+        let ended = library.command(steps).args(["--ignored", "scheduler::rules::"]).output()?;
+        let printed = String::from_utf8_lossy(&ended.stdout);
+        anyhow::ensure!(ended.status.success() && printed.contains("further_seeds::"), "{printed}");
+        Ok(())
+    })
 }
 
 /// Another client has to read what `bellwether push` writes, and the other way round.

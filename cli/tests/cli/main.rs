@@ -14,6 +14,7 @@ mod debugging;
 mod deploy;
 mod dev;
 mod entry;
+mod guest_priority;
 mod held_locks;
 mod held_shared_locks;
 mod help;

@@ -35,6 +35,7 @@ pub(crate) fn bellwether(args: &[&str]) -> Command {
         "BELLWETHER_CONFIG",
         "BELLWETHER_LOG",
         "BELLWETHER_LOG_FORMAT",
+        "BELLWETHER_GUEST_PRIORITY",
         "BELLWETHER_HELD",
         "BELLWETHER_TOKEN",
     ] {

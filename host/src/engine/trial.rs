@@ -143,6 +143,7 @@ const CACHE: &str = "BELLWETHER_COMPILE_INTO";
 const MEMORY: &str = "BELLWETHER_COMPILE_MEMORY";
 const MILLISECONDS: &str = "BELLWETHER_COMPILE_MILLISECONDS";
 const SHARING: &str = "BELLWETHER_COMPILE_SHARING";
+const LOW_PRIORITY: &str = "BELLWETHER_COMPILE_LOW_PRIORITY";
 /// The number of digests in its input before the component. They are those of the parts that need no trial.
 const PARTS_IN_USE: &str = "BELLWETHER_COMPILE_PARTS_IN_USE";
 
@@ -302,7 +303,7 @@ fn try_in_process(
     let failed = |why: std::io::Error| format!("cannot be compiled, as the compiler does not start: {why}");
     let mut command = Command::new(program::running_version().map_err(failed)?);
     command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string());
-    command.env(MILLISECONDS, millis(limits.time).to_string());
+    command.env(MILLISECONDS, millis(limits.time).to_string()).env(LOW_PRIORITY, priority::is_wanted_low().to_string());
     command.env(SHARING, limits.share_interpreters.to_string()).env(PARTS_IN_USE, parts_in_use.len().to_string());
     command.env(CACHE, code_cache.map(|cache| cache.directory().as_os_str()).unwrap_or_default());
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -395,7 +396,8 @@ pub fn compiler_process() -> Option<ExitCode> {
     let target = Target::of_text(&std::env::var(TARGET).ok()?)?;
     let code_cache = cache_of_variable(std::env::var_os(CACHE));
     let memory = std::env::var(MEMORY).ok()?.parse().ok()?;
-    if let Err(why) = limit_memory(memory).and(priority::lower_for_process()) {
+    let is_low = std::env::var(LOW_PRIORITY).as_deref() != Ok("false");
+    if let Err(why) = limit_memory(memory).and(if is_low { priority::lower_for_process() } else { Ok(()) }) {
         tracing::debug!("the system does not restrain the compiler: {why}");
     }
     let time = Duration::from_millis(std::env::var(MILLISECONDS).ok()?.parse().ok()?);

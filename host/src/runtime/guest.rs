@@ -10,6 +10,7 @@ use wasmtime::component::Linker;
 use wasmtime_wasi::I32Exit;
 
 use super::call::ranking::Origin;
+use super::call::route::Route;
 use super::error::GuestError;
 use super::instance::Sandbox;
 use super::instance::state::{GuestState, Host};
@@ -135,7 +136,7 @@ impl Guest {
     /// # Errors
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
-        let mut call = self.loaded.admit(&run, Origin::Call).await?;
+        let mut call = self.loaded.admit(&run, Origin::Call, Route::default()).await?;
         let (build, mut sandbox) = self.builds.prepare(&self.loaded, &mut call, run, false).await?;
         let (loaded, outputs) = (self.loaded.clone(), sandbox.outputs.clone());
         let running = async move {

@@ -54,6 +54,7 @@ pub use crate::component_info::{ComponentDigest, ComponentInfo, ComponentKind, L
 pub use crate::engine::compiler_process;
 pub use crate::guest::{CallLimits, Caller};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
+pub use crate::system::priority::{GuestPriority, set_guest_priority};
 pub use allowed_host::AllowedHost;
 pub(crate) use builder::INTERPRETER_POOL;
 pub use builder::{RuntimeBuilder, StoreChoice};

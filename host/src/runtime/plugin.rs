@@ -33,6 +33,7 @@ use wasmtime::component::{Accessor, InstancePre, Linker};
 
 use super::call::Call;
 use super::call::ranking::Origin;
+use super::call::route::Route;
 use super::error::GuestError;
 use super::instance::Sandbox;
 use super::instance::pool::{Pool, Ticket};
@@ -233,7 +234,7 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut call = self.loaded.admit(&self.settings, Origin::Call).await?;
+        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::of_function::<F>()).await?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let work = async move { start.await?.perform(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
         self.loaded.run(call, Box::pin(work)).await
@@ -248,7 +249,7 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut call = self.loaded.admit(&self.settings, Origin::Call).await?;
+        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::of_function::<F>()).await?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let work =
             async move { start.await?.perform_concurrent(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
@@ -260,7 +261,7 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let mut call = self.loaded.admit(&self.settings, Origin::Call).await?;
+        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::default()).await?;
         let start = self.starting(&mut call, true).await?;
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
@@ -297,7 +298,9 @@ impl<W: PluginWorld> Plugin<W> {
     fn start_missing(&self) {
         for warm in self.pool.missing(&self.loaded) {
             let Ok(build) = self.builds.present(&self.loaded) else { return };
-            let Some(Ok(call)) = self.loaded.admit(&self.settings, Origin::WarmStart).now_or_never() else { return };
+            let Some(Ok(call)) = self.loaded.admit(&self.settings, Origin::WarmStart, Route::default()).now_or_never() else {
+                return;
+            };
             let Some(capacity) = self.loaded.reserve_warm(&call, &build.code) else { return };
             let plugin = self.clone();
             tokio::spawn(async move {
@@ -401,7 +404,7 @@ impl<W: PluginWorld> PluginInstance<W> {
         F: Future<Output = Result<(Live<W>, R), GuestError>> + Send + 'static,
     {
         let origin = Origin::Instance { holds_locks: self.holds_locks && self.live.is_some() };
-        let call = self.loaded.admit(&self.settings, origin).await.inspect_err(|_| {
+        let call = self.loaded.admit(&self.settings, origin, Route::of_function::<F>()).await.inspect_err(|_| {
             // Other calls may wait for its locks.
             self.live.take_if(|held| held.with(Live::holds_locks).unwrap_or(false));
         })?;

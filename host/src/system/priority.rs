@@ -1,21 +1,50 @@
 //! Gives the processors to other work first.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// How much lower the priority becomes. Other work gets ten times the processor time, if it wants that.
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 const NICENESS: i32 = 10;
 
-/// Tests that are not about priorities turn them off. Beside other work, their guests would get a hundredth of a core.
-fn is_turned_off() -> bool {
-    cfg!(debug_assertions) && std::env::var_os("BELLWETHER_TEST_USUAL_PRIORITY").is_some()
+static IS_NORMAL: AtomicBool = AtomicBool::new(false);
+static WAS_LOWERED: AtomicBool = AtomicBool::new(false);
+
+/// The priority of guests that compute, and of their compiler. See [`set_guest_priority`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(alias = "nice")]
+pub enum GuestPriority {
+    /// Other threads and processes come first, so a guest in a loop delays no request. On a busy machine, guests starve.
+    #[default]
+    Low,
+    /// They share the CPU equally with other threads and processes.
+    Normal,
+}
+
+/// Sets the priority of guests that compute, for all runtimes of this process. Use [`GuestPriority::Normal`] on a machine that other
+/// processes keep busy.
+///
+/// Call it before the first guest is loaded: a thread cannot raise its priority again, so a later call logs a warning.
+pub fn set_guest_priority(priority: GuestPriority) {
+    IS_NORMAL.store(priority == GuestPriority::Normal, Relaxed);
+    if priority == GuestPriority::Normal && WAS_LOWERED.load(Relaxed) {
+        tracing::warn!("guests keep their low priority, because their threads have started: call `set_guest_priority` earlier");
+    }
+}
+
+/// The variable is for tests, whose many processes would each need the setting.
+pub(crate) fn is_wanted_low() -> bool {
+    !(IS_NORMAL.load(Relaxed) || (cfg!(debug_assertions) && std::env::var_os("BELLWETHER_TEST_USUAL_PRIORITY").is_some()))
+}
+
+/// Whether the threads for guests have a low priority.
+pub(crate) fn is_low() -> bool {
+    WAS_LOWERED.load(Relaxed)
 }
 
 /// On Linux, this covers the calling thread and those that it starts later.
 pub(crate) fn lower_for_process() -> io::Result<()> {
-    if is_turned_off() {
-        return Ok(());
-    }
     cfg_select! {
         any(target_os = "linux", target_os = "macos") => Ok(rustix::process::setpriority_process(None, NICENESS)?),
         _ => Err(io::ErrorKind::Unsupported.into()),
@@ -23,9 +52,10 @@ pub(crate) fn lower_for_process() -> io::Result<()> {
 }
 
 pub(crate) fn lower_for_thread() -> io::Result<()> {
-    if is_turned_off() {
+    if !is_wanted_low() {
         return Ok(());
     }
+    WAS_LOWERED.store(cfg!(any(target_os = "linux", target_os = "macos")), Relaxed);
     cfg_select! {
         target_os = "linux" => {
             rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS)?;

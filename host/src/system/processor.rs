@@ -13,7 +13,7 @@ pub fn thread_time() -> Option<Duration> {
     }
 }
 
-/// The same for all threads together.
+/// How long all threads together have had one.
 #[cfg(feature = "component")]
 pub(crate) fn process_time() -> Option<Duration> {
     cfg_select! {
@@ -22,4 +22,11 @@ pub(crate) fn process_time() -> Option<Duration> {
         }
         _ => None,
     }
+}
+
+/// How long this thread has been ready to run, and has waited for a CPU. Only Linux tells that.
+#[cfg(feature = "component")]
+pub(crate) fn thread_wait() -> Option<Duration> {
+    let figures = cfg!(target_os = "linux").then(|| std::fs::read_to_string("/proc/thread-self/schedstat"))?.ok()?;
+    figures.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
 }

@@ -15,6 +15,7 @@ use super::meter::Meters;
 use super::permits::{Permits, SharedLimits, free_capacity};
 use super::ranking::{CallProfile, Origin, Ranking, Shedding, earlier_limit};
 use super::refusal::{Overload, Refusal};
+use super::route::Route;
 use super::supervisor::Deadline;
 use crate::account::Account;
 use crate::account::turns::Turns;
@@ -35,7 +36,7 @@ const REFUSING: Duration = Duration::from_millis(100);
 
 impl Loaded {
     /// Waits until guest code may begin. A start never waits.
-    pub(crate) async fn admit(&self, run: &GuestRun, origin: Origin<'_>) -> Result<Call, Refusal> {
+    pub(crate) async fn admit(&self, run: &GuestRun, origin: Origin<'_>, route: Route) -> Result<Call, Refusal> {
         let outer = CallContext::current().filter(|_| !matches!(origin, Origin::WarmStart));
         let depth = outer.as_deref().map_or(0, CallContext::depth);
         let rank = |policy: &GuestPolicy| CallProfile { origin, depth, deadline: run.former_limits_over(policy).deadline }.rank();
@@ -52,7 +53,7 @@ impl Loaded {
         if ranking.turn.is_some() {
             self.check_tenant(&ranking).map_err(|why| self.report(why, &ranking))?;
         }
-        if let Some((limit, setting)) = self.hopeless_limit(&ranking) {
+        if let Some((limit, setting)) = self.hopeless_limit(&ranking, route) {
             drop(permits);
             // Boxed, so that calls that need not wait stay small.
             return Err(Box::pin(self.shed(limit, Overload { setting, reporting: ranking.reporting })).await);
@@ -75,6 +76,7 @@ impl Loaded {
             context: CallContext::new(self, outer, &permits, meters),
             deadline: ranking.deadline.map(Deadline::after),
             ranking,
+            route,
             reuse: policy.reuse,
             fits_pool: MemoryPool::allows(limits.memory, limits.table),
             directories: policy.grant.directories.len() as u64,
@@ -113,9 +115,9 @@ impl Loaded {
     }
 
     /// The time limit of a new call and its setting, if that call would start too late.
-    fn hopeless_limit(&self, ranking: &Ranking) -> Option<(Duration, &'static str)> {
+    fn hopeless_limit(&self, ranking: &Ranking, route: Route) -> Option<(Duration, &'static str)> {
         let limit = earlier_limit(ranking.deadline, ranking.http_response).filter(|_| ranking.shedding != Shedding::Never);
-        limit.filter(|(limit, _)| self.placement.would_queue() && self.placement.queue.refuses(*limit))
+        limit.filter(|(limit, _)| self.placement.would_queue() && self.placement.queue.refuses(*limit, route))
     }
 
     async fn shed(&self, limit: Duration, overload: Overload) -> Refusal {

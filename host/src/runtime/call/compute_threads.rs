@@ -4,7 +4,8 @@
 //! them. A guest that computes moves to threads of its own, which have a lower priority, and stays there until it ends. Otherwise as many
 //! looping guests as tokio has workers would delay every other task of the process by an epoch for each of them.
 //!
-//! A guest also moves when its tenant has used more than its cores. So the [`scheduler`] knows all calls that wait for a processor.
+//! A guest also moves when its tenant has used more than its cores. So the [`scheduler`] knows all calls that wait for a CPU.
+//! So does a guest whose short calls let another tenant [starve](super::starvation).
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +25,7 @@ use tracing::Instrument as _;
 
 use super::context::CallContext;
 use super::scheduler::{self, GuestQueue, HOLDS_LOCKS, Treatment};
+use super::starvation;
 use crate::account::{Account, machine_cores, short_pauses};
 use crate::engine::check_for_thread;
 use crate::store::home::GUEST_THREADS;
@@ -133,6 +135,8 @@ struct Period {
     began: Instant,
     runs: u32,
     moves: u32,
+    /// Its tenant's short calls have let another tenant starve, so all further runs begin on the threads.
+    is_ahead: bool,
 }
 
 /// How long runs are counted. Then their number begins again, and the next run on its caller's task.
@@ -146,20 +150,20 @@ const BETWEEN_MOVES: Duration = Duration::from_millis(50);
 const MOVES_AT_ONCE: usize = 4;
 
 impl Period {
+    fn new(began: Instant) -> Self {
+        Self { began, runs: 0, moves: 0, is_ahead: false }
+    }
+
     fn has_few_moves(&self, now: Instant) -> bool {
         let for_each_core = || MOVES_AT_ONCE as u128 + (now - self.began).as_millis() / BETWEEN_MOVES.as_millis();
-        self.moves == 0 || (self.moves * MANY < self.runs && u128::from(self.moves) < for_each_core() * machine_cores() as u128)
+        let are_few = || self.moves * MANY < self.runs && u128::from(self.moves) < for_each_core() * machine_cores() as u128;
+        !self.is_ahead && (self.moves == 0 || are_few())
     }
 }
 
 impl Placement {
     pub(crate) fn of(account: &Arc<Account>, guest: &str) -> Arc<Self> {
         Arc::new(Self { period: Mutex::default(), about_to_move: AtomicUsize::new(0), queue: GuestQueue::of(account, guest) })
-    }
-
-    /// Whether any run has been on the threads.
-    pub(crate) fn has_moved(&self) -> bool {
-        self.queue.was_used()
     }
 
     fn is_in_burst(&self) -> bool {
@@ -169,7 +173,7 @@ impl Placement {
     /// Whether the next run would have to wait with those on the threads.
     pub(super) fn would_queue(&self) -> bool {
         let has_many_moves = || lock(&self.period).as_ref().is_some_and(|period| !period.has_few_moves(Instant::now()));
-        self.has_moved() && (self.is_in_burst() || self.queue.owes_pause().is_some() || has_many_moves())
+        self.queue.was_used() && (self.is_in_burst() || self.queue.owes_pause().is_some() || has_many_moves())
     }
 
     /// Counts a run on its caller's task, unless it had better begin on the threads.
@@ -177,12 +181,22 @@ impl Placement {
         let mut period = lock(&self.period);
         let now = Instant::now();
         let period = match &mut *period {
-            Some(period) if now - period.began < PERIOD => period,
-            ended => ended.insert(Period { began: now, runs: 0, moves: 0 }),
+            // In an overloaded process, the next trials of hundreds of guests would take the time of the calls that can be served.
+            Some(period) if now - period.began < PERIOD || (scheduler::is_crowded() && !period.has_few_moves(now)) => period,
+            ended => ended.insert(Period::new(now)),
         };
         let begins_here = period.has_few_moves(now) && !self.is_in_burst();
         period.runs = period.runs.saturating_add(u32::from(begins_here));
         begins_here
+    }
+
+    /// Counts the time of a poll on the caller's task while another call starves. True if the guest has to move for that.
+    fn is_ahead(&self, time: Duration) -> bool {
+        let is_ahead = starvation::is_ahead(self.queue.tenant(), time);
+        if is_ahead {
+            *lock(&self.period) = Some(Period { is_ahead, ..Period::new(Instant::now()) });
+        }
+        is_ahead
     }
 
     fn record(&self) {
@@ -267,11 +281,13 @@ impl<T: Send + 'static> Run<T> {
         }
         let clock = self.computed.clock();
         note_resumed(if let Clock::Wall(began) = clock { Some(began) } else { None });
+        let counted = starvation::is_counting().then(Clock::of_thread);
         let polled = run.as_mut().poll(cx);
+        let is_ahead = counted.is_some_and(|clock| self.placement.is_ahead(clock.elapsed()));
         if polled.is_pending() {
             (self.treatment.refusal, self.treatment.may_hold_locks) = (None, HOLDS_LOCKS.get() != Some(false));
             self.set_about_to_move(HAS_YIELDED.get() && clock.elapsed() > BURST);
-            if self.computed.end_poll(clock) {
+            if self.computed.end_poll(clock) || is_ahead {
                 self.placement.record();
                 self.move_to_threads();
             }
@@ -463,7 +479,8 @@ mod tests {
     #[test]
     fn moves_are_bounded_however_many_runs_stay() {
         let began = Instant::now();
-        let period = Period { began, runs: u32::MAX, moves: (MOVES_AT_ONCE * machine_cores()).try_into().unwrap() };
+        let period =
+            Period { runs: u32::MAX, moves: (MOVES_AT_ONCE * machine_cores()).try_into().unwrap(), ..Period::new(began) };
         assert!(!period.has_few_moves(began) && period.has_few_moves(began + BETWEEN_MOVES));
     }
 

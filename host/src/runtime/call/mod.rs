@@ -20,6 +20,7 @@ use self::context::CallContext;
 use self::permits::Permits;
 use self::ranking::{Ranking, Shedding, earlier_limit};
 use self::refusal::Overload;
+use self::route::Route;
 use self::scheduler::Treatment;
 use self::supervisor::{Deadline, Supervisor};
 use super::load::Loaded;
@@ -36,9 +37,11 @@ mod permits;
 pub(super) mod ranking;
 pub(super) mod refusal;
 pub(super) mod relay;
+pub(super) mod route;
 pub(super) mod scheduler;
 #[cfg(test)]
 mod simulation;
+mod starvation;
 pub(super) mod supervisor;
 
 /// The most hosts that the log names for a missed deadline.
@@ -49,6 +52,7 @@ pub(crate) struct Call {
     context: Arc<CallContext>,
     deadline: Option<Deadline>,
     ranking: Ranking,
+    route: Route,
     pub(super) reuse: u32,
     pub(super) fits_pool: bool,
     /// Each takes a descriptor in each instance.
@@ -93,6 +97,7 @@ impl Loaded {
         let overload = limit.filter(|_| shedding == Shedding::UntilItRuns).map(|(_, setting)| Overload { setting, reporting });
         let treatment = Treatment {
             deadline: limit.map(|(at, _)| at),
+            route: call.route,
             is_awaited,
             may_hold_locks: holds_locks,
             refusal: overload.map(|overload| (overload, Err as fn(_) -> _)),

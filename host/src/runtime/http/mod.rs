@@ -44,6 +44,7 @@ use wasmtime_wasi_http::{p2, p3};
 use super::call::Call;
 use super::call::ranking::{Origin, RequestLimits};
 use super::call::refusal::{Reason, Refusal};
+use super::call::route::Route;
 use super::error::GuestError;
 use super::instance::pool::Pool;
 use super::instance::state::Host;
@@ -263,8 +264,9 @@ impl HttpGuest {
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
         let Shared { loaded, settings, turns, .. } = &*self.0;
+        let route = Route::of_request(&request);
         let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
-        let call = loaded.admit(settings, Origin::Request(&limits)).await.map_err(refused)?;
+        let call = loaded.admit(settings, Origin::Request(&limits), route).await.map_err(refused)?;
         let (head, response) = oneshot::channel();
         let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
         let mut handler = self.start(exchange, call, http_response).await.map_err(|why| failed(&why))?;

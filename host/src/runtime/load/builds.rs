@@ -18,6 +18,7 @@ use crate::error::{Error, Invalid};
 use crate::runtime::call::Call;
 use crate::runtime::call::context::CallContext;
 use crate::runtime::call::ranking::Origin;
+use crate::runtime::call::route::Route;
 use crate::runtime::error::GuestError;
 use crate::runtime::instance::Sandbox;
 use crate::runtime::instance::pool::Changes;
@@ -178,7 +179,7 @@ async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build
     let deadline = loaded.deadline(&run);
     let timeout = deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE));
     let origin = Origin::TrialStart { timeout, processor_time: deadline };
-    let mut call = loaded.admit(&run, origin).await.map_err(|why| Failure::Tried(why.error))?;
+    let mut call = loaded.admit(&run, origin, Route::default()).await.map_err(|why| Failure::Tried(why.error))?;
     let capacity = loaded.reserve(&mut call, &build.code, None, false).await;
     let mut sandbox = capacity.and_then(|capacity| loaded.sandbox(capacity, run, &build.code)).map_err(|why| match why {
         // There is no room for an instance, or the grant is wrong.

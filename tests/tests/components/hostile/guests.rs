@@ -186,7 +186,10 @@ pub(super) fn component(module: &str) -> Vec<u8> {
 }
 
 mod floods {
+    use bellwether::runtime::Plugin;
+
     use super::*;
+    use crate::tenants::harness::{Script, call_plugin};
 
     /// Kinds that compute for seconds before they end. With their low priority, that takes minutes beside other tests.
     const KINDS: [(&str, &str, End); 9] = [
@@ -212,5 +215,43 @@ mod floods {
         let platform = Platform::start(|builder| builder).await;
         endure_each(&platform, &KINDS).await;
         platform.end().await;
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn flood_of_short_calls_moves_when_it_starves_another_tenant() {
+        child::run("hostile::guests::floods::short_calls", None);
+    }
+
+    /// The short calls end in their first poll, so their own length never moves them.
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "child process"]
+    async fn short_calls() {
+        let runtime = crate::tenants::harness::runtime().await;
+        let load = async |id: &str| {
+            let tenant = runtime.tenant(id, crate::fixtures::granted()).unwrap();
+            tenant.load_plugin::<Script>(child::component_file("test-any-kind")).await.unwrap()
+        };
+        let (flood, long) = (load("flood").await, load("long").await);
+        let short_call = async |plugin: &Plugin<Script>| {
+            let work = async {
+                let began = Instant::now();
+                while began.elapsed() < Duration::from_millis(1) {}
+                Ok(std::thread::current().name() == Some("bellwether-guest"))
+            };
+            plugin.call(|_, _| Box::pin(work)).await.unwrap()
+        };
+        assert!(!short_call(&flood).await);
+        let _long = tokio::spawn(async move { call_plugin(&long, "repeat nothing").await });
+        let callers = (0..4 * std::thread::available_parallelism().unwrap().get()).map(|_| {
+            let flood = flood.clone();
+            tokio::spawn(async move {
+                while !short_call(&flood).await {
+                    tokio::task::yield_now().await;
+                }
+            })
+        });
+        tokio::time::timeout(PATIENCE, join_all(callers)).await.unwrap().into_iter().for_each(Result::unwrap);
+        child::end();
     }
 }

@@ -70,6 +70,44 @@ async fn overload_serves_some_calls_refuses_others_and_ends_with_its_load() {
 }
 
 #[tokio::test]
+async fn overload_of_one_route_spares_a_cheap_one() {
+    let (runtime, work) = (runtime().await, computing(Duration::from_millis(100)).await);
+    let policy = with_quotas(|quotas| quotas.cores(0.1)).call_limits(CallLimits::default().deadline(Duration::from_secs(10)));
+    let kinds = [Kind::Plugin, Kind::InlineHttp].map(async |kind| {
+        let (_tenant, guest) = kind.add(&runtime, "shop", policy.clone()).await;
+        let is_shedding = Cell::new(false);
+        let expensive =
+            stream::iter(0..1_000).then(|_| sleep(Duration::from_millis(100))).for_each_concurrent(None, async |()| {
+                let began = Instant::now();
+                if matches!(guest.call(&work).await, Err(GuestError::Overloaded { .. }))
+                    && began.elapsed() < Duration::from_secs(5)
+                {
+                    is_shedding.set(true);
+                }
+            });
+        let cheap = async {
+            until("a refusal at arrival", async || is_shedding.get()).await;
+            // Nine of ten expensive calls are refused meanwhile.
+            for _ in 0..5 {
+                match &guest {
+                    AnyGuest::Plugin(plugin) => _ = bellwether::call!(plugin, call_perform("nothing")).await.unwrap(),
+                    AnyGuest::Http(handler) => {
+                        let request = http::Request::get("http://shop.test/status").header("commands", "nothing");
+                        assert_eq!(handler.handle(request.body(String::new()).unwrap()).await.status(), 200);
+                    }
+                    AnyGuest::Program(_) => unreachable!("{kind:?} has one route"),
+                }
+            }
+        };
+        tokio::select! {
+            () = expensive => panic!("{kind:?}: the overload has ended first"),
+            () = cheap => {}
+        }
+    });
+    join_all(kinds).await;
+}
+
+#[tokio::test]
 async fn batch_without_deadlines_completes_and_its_first_call_ends_early() {
     let (runtime, work) = (runtime().await, computing(Duration::from_millis(30)).await);
     let (tenant, guest) = Kind::Plugin.add(&runtime, "shop", with_quotas(|quotas| quotas.cores(0.1))).await;

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -16,13 +16,15 @@ use futures_util::future::BoxFuture;
 use self::rules::{Answer, CallId, GuestId, Rules, Terms, Time, Turn};
 use super::compute_threads::{Clock, note_resumed};
 use super::refusal::Overload;
+use super::route::Route;
+use super::starvation;
 use crate::account::Account;
 use crate::runtime::GuestError;
 use crate::util::lock;
 
 mod rules;
 
-/// How often the rules learn the time while calls wait.
+/// How often the rules learn the time while calls wait. A blocked turn then ends within two time slices of its limit.
 const TICK: Duration = Duration::from_millis(10);
 
 /// A later deadline is as good as none, and could overflow the rules' sums.
@@ -31,6 +33,7 @@ const DISTANT: Duration = Duration::from_hours(24 * 365);
 static SCHEDULER: LazyLock<Mutex<Scheduler>> =
     LazyLock::new(|| Mutex::new(Scheduler { rules: Rules::default(), tasks: BTreeMap::new(), began: Instant::now() }));
 static NEEDS_TICKS: Condvar = Condvar::new();
+static IS_CROWDED: AtomicBool = AtomicBool::new(false);
 
 struct Scheduler {
     rules: Rules,
@@ -46,6 +49,7 @@ fn update<T>(event: impl FnOnce(&mut Scheduler, Time) -> T) -> T {
     let result = event(&mut scheduler, now);
     let Scheduler { rules, tasks, .. } = &mut *scheduler;
     let granted: Vec<_> = std::iter::from_fn(|| rules.grant(now)).filter_map(|id| tasks.get(&id).cloned()).collect();
+    IS_CROWDED.store(rules.needs_ticks() && rules.is_crowded(), Relaxed);
     let begins_ticking = !was_ticking && rules.needs_ticks();
     drop(scheduler);
     if begins_ticking {
@@ -53,6 +57,11 @@ fn update<T>(event: impl FnOnce(&mut Scheduler, Time) -> T) -> T {
     }
     granted.into_iter().for_each(Waker::wake);
     result
+}
+
+/// Whether the whole process is overloaded.
+pub(super) fn is_crowded() -> bool {
+    IS_CROWDED.load(Relaxed)
 }
 
 /// Call it once, before the first call. The ticks have their own thread, because guests can block all of theirs.
@@ -84,6 +93,7 @@ pub(crate) struct GuestQueue {
 pub(crate) struct Treatment<T> {
     /// The earlier of `deadline` and `http_response`. A response that has begun can outlive it.
     pub(crate) deadline: Option<tokio::time::Instant>,
+    pub(crate) route: Route,
     /// Another call or a load waits for it.
     pub(crate) is_awaited: bool,
     /// Its first turn shows whether it does.
@@ -97,7 +107,7 @@ type Failed<T> = fn(GuestError) -> T;
 
 impl<T> Default for Treatment<T> {
     fn default() -> Self {
-        Self { deadline: None, is_awaited: false, may_hold_locks: false, refusal: None }
+        Self { deadline: None, route: Route::default(), is_awaited: false, may_hold_locks: false, refusal: None }
     }
 }
 
@@ -111,8 +121,8 @@ impl GuestQueue {
     }
 
     /// Whether a new call with this time limit would start too late.
-    pub(super) fn refuses(&self, limit: Duration) -> bool {
-        self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, now)))
+    pub(super) fn refuses(&self, limit: Duration, route: Route) -> bool {
+        self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, route.0, now)))
     }
 
     /// Reports the refusal of a call that has waited, and returns the error.
@@ -127,9 +137,9 @@ impl GuestQueue {
 
     /// Polls `work` in its turns.
     pub(super) async fn run<T>(&self, mut work: BoxFuture<'static, T>, treatment: Treatment<T>) -> T {
-        let Treatment { deadline, is_awaited, may_hold_locks, refusal } = treatment;
+        let Treatment { deadline, route, is_awaited, may_hold_locks, refusal } = treatment;
         let limit = deadline.map(|at| at.duration_since(tokio::time::Instant::now())).filter(|limit| *limit < DISTANT);
-        let terms = Terms { limit, is_refusable: refusal.is_some(), is_urgent: is_awaited || may_hold_locks };
+        let terms = Terms { limit, route: route.0, is_refusable: refusal.is_some(), is_urgent: is_awaited || may_hold_locks };
         let (guest, cores) = (self.id(), self.cores());
         let mut place = Place { id: update(|it, now| it.rules.arrive(guest, terms, cores, now)), has_finished: false };
         let waker = Waker::from(Arc::new(CallWaker(place.id)));
@@ -144,6 +154,7 @@ impl GuestQueue {
             holds_locks = HOLDS_LOCKS.get().unwrap_or(holds_locks);
             let turn = Turn { used: clock.elapsed(), is_urgent: is_awaited || holds_locks, cores: self.cores() };
             update(|it, now| it.rules.end_turn(place.id, turn, now));
+            starvation::note_turn(guest.tenant);
             if let Poll::Ready(end) = polled {
                 place.finish();
                 return end;
@@ -152,6 +163,10 @@ impl GuestQueue {
             let mut has_yielded = false;
             poll_fn(|_| if std::mem::replace(&mut has_yielded, true) { Poll::Ready(()) } else { Poll::Pending }).await;
         }
+    }
+
+    pub(super) fn tenant(&self) -> u64 {
+        self.account.as_ref().map_or_else(|| self.id().tenant, |account| account.number)
     }
 
     fn id(&self) -> GuestId {

@@ -1,81 +1,55 @@
-//! What the calls of a guest have needed lately, and how fast they are served.
+//! What the calls of a guest have needed lately, for each route.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// How many calls are remembered.
-const CALLS: usize = 64;
+use super::{Time, count};
 
-/// What calls need. Only those that have ended by themselves count, so an endless loop changes nothing here.
+/// How many calls of a route are remembered, and how many routes. A guest's history then takes about 64 KiB at most.
+const CALLS: usize = 64;
+const ROUTES: usize = 32;
+
+/// The CPU time of a route's calls. Only those that have ended by themselves count, so an endless loop changes nothing here.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Costs {
-    /// A quarter of the calls need at most this processor time.
+    /// The third lowest of a full history and the second highest, so that a single odd call changes nothing.
     pub(super) low: Duration,
-    pub(super) mean: Duration,
-    /// The second highest, so that one long call changes nothing.
     pub(super) high: Duration,
-    pub(super) max: Duration,
+    pub(super) mean: Duration,
     pub(super) last: Duration,
-    /// The last call and three quarters of all wait for the host for at least this time.
+    /// How long the last call and three quarters of all wait for the host at least.
     pub(super) idle: Duration,
 }
 
-impl Costs {
-    /// What a call in line needs. Of mixed calls, the cheap ones pass the line.
-    pub(super) fn expected(self) -> Duration {
-        if self.are_mixed() { self.high } else { self.mean }
-    }
+/// When its last call ended, the CPU time and the idle time of its calls, and their summary.
+type Route = (Time, VecDeque<[Duration; 2]>, Option<Costs>);
 
-    /// Whether many calls are so cheap that it pays to try each one.
-    pub(super) fn are_mixed(self) -> bool {
-        self.low * 8 < self.high
-    }
-}
-
-/// The processor time and the idle time of the last calls.
 #[derive(Debug, Default)]
-pub(super) struct History(VecDeque<[Duration; 2]>);
+pub(super) struct History {
+    routes: BTreeMap<u64, Route>,
+    /// The route that was last forgotten stands for unknown ones, because a guest with that many may have a new one for each call.
+    forgotten: Option<Costs>,
+}
 
 impl History {
-    pub(super) fn add(&mut self, used: Duration, idle: Duration) -> Costs {
-        self.0.truncate(CALLS - 1);
-        self.0.push_front([used, idle]);
-        let column = |at: usize| self.0.iter().map(move |call| call[at]);
+    pub(super) fn add(&mut self, route: u64, used: Duration, idle: Duration, now: Time) {
+        let (ended, calls, costs) = self.routes.entry(route).or_default();
+        calls.truncate(CALLS - 1);
+        calls.push_front([used, idle]);
+        let column = |at: usize| calls.iter().map(move |call| call[at]);
         let nth = |at, rank| *column(at).collect::<Vec<_>>().select_nth_unstable(rank).1;
-        let calls = self.0.len();
-        let mean = column(0).sum::<Duration>() / count(self.0.len());
-        Costs {
-            low: nth(0, calls / 4),
-            high: nth(0, calls.saturating_sub(2)),
-            mean,
-            max: column(0).fold(used, Duration::max),
-            last: used,
-            idle: nth(1, calls / 4).min(idle),
+        let (low, high) = (nth(0, calls.len() * 2 / CALLS), nth(0, calls.len().saturating_sub(2)));
+        let (mean, idle) = (column(0).sum::<Duration>().div_f64(count(calls.len())), nth(1, calls.len() / 4).min(idle));
+        (*ended, *costs) = (now, Some(Costs { low, high, mean, last: used, idle }));
+        // Cheap routes stay longest, because overload spares only those that it knows.
+        let stale = |(ended, _, costs): &Route| now.abs_diff(*ended).as_millis() * costs.map_or(0, |it| it.mean.as_micros());
+        let stalest = || self.routes.iter().max_by_key(|(_, route)| stale(route)).map(|(route, _)| *route);
+        if let Some(route) = (self.routes.len() > ROUTES).then(stalest).flatten() {
+            self.forgotten = self.routes.remove(&route).and_then(|(.., costs)| costs);
         }
     }
-}
 
-/// The cores that a guest gets while its calls wait. Other guests and other processes make that less than its quota.
-#[derive(Debug, Default)]
-pub(super) struct Rate {
-    elapsed: Duration,
-    served: Duration,
-}
-
-impl Rate {
-    pub(super) fn add(&mut self, elapsed: Duration, served: Duration) {
-        const WINDOW: Duration = Duration::from_secs(2);
-        let by = if self.elapsed > WINDOW { 2 } else { 1 };
-        *self = Self { elapsed: self.elapsed / by + elapsed, served: self.served / by + served };
+    pub(super) fn costs(&self, route: u64) -> Option<Costs> {
+        self.routes.get(&route).map_or(self.forgotten, |(.., costs)| *costs)
     }
-
-    /// It begins at the `allowed` cores, and is never 0.
-    pub(super) fn cores(&self, allowed: f64) -> f64 {
-        const ASSUMED_SECONDS: f64 = 0.1;
-        (self.served.as_secs_f64() + allowed * ASSUMED_SECONDS) / (self.elapsed.as_secs_f64() + ASSUMED_SECONDS)
-    }
-}
-
-pub(super) fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }

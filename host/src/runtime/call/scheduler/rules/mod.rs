@@ -1,35 +1,31 @@
 //! Decides which calls compute, as functions of (event, now).
 //!
 //! A free thread goes to the tenant that has had the least time, and within that tenant to such a guest. The guest's [`Queue`]
-//! chooses the call. A *turn* lasts until the call waits, or until its epoch ends.
+//! chooses the call. A *turn* is one time slice: it lasts until the call waits, or until its epoch ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use self::estimates::count;
 use self::queue::{Order, Queue};
+use self::shares::{Share, Shares, Standing};
 
 mod estimates;
 mod queue;
-#[cfg(test)]
-mod simulation;
+mod shares;
 #[cfg(test)]
 mod tests;
 
 /// The time since any fixed moment.
 pub(super) type Time = Duration;
 
-/// A turn of this length is blocked in a function of the host, and no longer counts.
-const BLOCKED: Duration = Duration::from_millis(15);
+/// The length of an epoch.
+const SLICE: Duration = Duration::from_millis(5);
 
-/// A turn is withdrawn if its call does not begin within this time. Its task may be behind a blocked one.
+/// A turn that outlasts three slices is blocked in a function of the host, and no longer counts as using a thread.
+const BLOCKED: Duration = SLICE.saturating_mul(3);
+
+/// A turn is withdrawn after more than a busy kernel's delay. The call's task may be behind a blocked one.
 const UNCLAIMED: Duration = Duration::from_millis(100);
-
-/// How much time a quiet tenant or guest can save up.
-const SAVED: Duration = Duration::from_millis(10);
-
-/// How far a guest can get ahead of its tenant's other guests in order to end a call.
-const LEAD: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GuestId {
@@ -48,6 +44,8 @@ pub(super) struct CallId {
 pub(super) struct Terms {
     /// The time until its deadline.
     pub(super) limit: Option<Duration>,
+    /// Calls with the same route probably need similar times.
+    pub(super) route: u64,
     /// Nothing of it has run, and nothing is lost with it.
     pub(super) is_refusable: bool,
     /// Others may wait for it.
@@ -78,20 +76,27 @@ struct Call {
     /// When its present state began.
     since: Time,
     used: Duration,
+    /// Its last turn ended with a wait for the host.
+    has_waited: bool,
     queued: Duration,
     idle: Duration,
+    /// Its place in the rotation. `None` puts it at the end.
+    place: Option<u64>,
     /// The order that gave it its last turn, and that order's weight.
-    chosen_by: Option<(Order, u32)>,
-    /// Whether it got that turn as the first in line.
-    is_first: bool,
+    chosen_by: Option<(Order, f64)>,
+    /// The line has begun to serve it, and stays with it until it waits or ends.
     is_begun: bool,
-    /// Its wait for the host has just ended, so it may have got a lock.
-    was_woken: bool,
 }
 
 impl Call {
-    fn deadline(&self) -> Option<Time> {
-        self.terms.limit.map(|limit| self.arrived + limit)
+    /// An HTTP handler that has responded can outlive its limit, and has none then.
+    fn limit(&self, now: Time) -> Option<Duration> {
+        self.terms.limit.filter(|limit| now <= self.arrived + *limit)
+    }
+
+    /// How long a call in a queue has waited for threads.
+    fn queued(&self, now: Time) -> Duration {
+        self.queued + now.saturating_sub(self.since)
     }
 }
 
@@ -105,31 +110,16 @@ enum State {
     Refused,
 }
 
-/// What a tenant can have at once.
-#[derive(Debug, Clone, Copy, Default)]
-struct Share {
-    cores: f64,
-    threads: usize,
-}
-
-impl Share {
-    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is at most `threads`")]
-    fn of(quota: Option<f64>, threads: usize) -> Self {
-        let cores = quota.unwrap_or(f64::MAX).min(count(threads).into());
-        Self { cores, threads: cores.ceil() as usize }
-    }
-}
-
 #[derive(Debug, Default)]
 struct Tenant {
-    share: Share,
+    /// Its quota, or all threads.
+    cores: f64,
     served: Duration,
-    /// Its last turn hardly used the processor, so it needs more threads than cores.
+    /// Its last turn hardly used the CPU, so it needs more threads than cores.
     blocks: bool,
     /// The time that each has had, and its calls.
     guests: BTreeMap<GuestId, (Duration, Box<Queue>)>,
-    /// The most time that a guest had when it got a turn.
-    level: Duration,
+    shares: Shares,
     /// The calls that have a turn, or pause before it.
     active: BTreeSet<CallId>,
     /// Those whose pause is over.
@@ -137,22 +127,23 @@ struct Tenant {
 }
 
 impl Tenant {
-    fn has_queued(&self) -> bool {
-        self.guests.values().any(|(_, queue)| !queue.is_empty())
+    fn queues(&self) -> impl Iterator<Item = &Queue> {
+        self.guests.values().map(|(_, queue)| &**queue).filter(|queue| !queue.is_empty())
     }
 
     fn wants_thread(&self) -> bool {
-        !self.resumed.is_empty() || ((self.blocks || self.active.len() < self.share.threads) && self.has_queued())
+        !self.resumed.is_empty() || ((self.blocks || count(self.active.len()) < self.cores) && self.queues().next().is_some())
+    }
+
+    fn standing(&self) -> Standing {
+        self.queues().map(Queue::standing).min().unwrap_or(Standing::Safe)
     }
 
     fn pop(&mut self, now: Time) -> Option<(CallId, Call)> {
-        let rank = |(served, queue): &(Duration, Box<Queue>)| served.saturating_sub(queue.at_stake().min(LEAD));
-        let (&guest, next) = self.guests.iter_mut().filter(|(_, it)| !it.1.is_empty()).min_by_key(|(_, it)| rank(it))?;
-        self.level = self.level.max(rank(next));
-        let (served, queue) = next;
-        *served = self.level.saturating_sub(SAVED).max(*served);
-        queue.advance(now);
-        queue.pop(self.share).map(|(number, call)| (CallId { guest, number }, call))
+        let waiting = self.guests.iter_mut().filter(|(_, (_, queue))| !queue.is_empty());
+        let (&guest, (served, queue)) = waiting.min_by_key(|(_, it)| self.shares.rank(it.0, || it.1.standing()))?;
+        self.shares.begin(served);
+        queue.pop(now).map(|(number, call)| (CallId { guest, number }, call))
     }
 }
 
@@ -163,8 +154,7 @@ pub(super) struct Rules {
     tenants: BTreeMap<u64, Tenant>,
     /// The tenants that may have a call which waits for a thread.
     waiting: BTreeSet<u64>,
-    /// The most time that a tenant had when it got a turn.
-    level: Duration,
+    shares: Shares,
     calls: BTreeMap<CallId, (State, Call)>,
     /// The calls that have a thread, and when they lose it.
     turns: BTreeMap<CallId, Time>,
@@ -176,14 +166,19 @@ impl Rules {
         Self { threads, ..Self::default() }
     }
 
+    /// Whether so many tenants have deadlines at risk that the whole process is overloaded.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.shares.is_crowded
+    }
+
     /// Whether a new call with this time limit would start too late.
-    pub(super) fn refuses(&mut self, guest: GuestId, limit: Duration, now: Time) -> bool {
-        self.queue(guest, now).is_some_and(|(queue, share)| queue.refuses(limit, share))
+    pub(super) fn refuses(&mut self, guest: GuestId, limit: Duration, route: u64, now: Time) -> bool {
+        self.queue(guest).is_some_and(|queue| queue.refuses(limit, route, now))
     }
 
     pub(super) fn arrive(&mut self, guest: GuestId, terms: Terms, cores: Option<f64>, now: Time) -> CallId {
         let tenant = self.tenants.entry(guest.tenant).or_default();
-        tenant.share = Share::of(cores, self.threads);
+        tenant.cores = cores.unwrap_or(f64::MAX).min(count(self.threads));
         tenant.guests.entry(guest).or_default();
         self.arrivals += 1;
         let id = CallId { guest, number: self.arrivals };
@@ -197,10 +192,10 @@ impl Rules {
             return None;
         }
         let waiting = self.waiting.iter().filter_map(|number| self.tenants.get_key_value(number));
-        let (&number, _) = waiting.filter(|(_, tenant)| tenant.wants_thread()).min_by_key(|(_, tenant)| tenant.served)?;
+        let (&number, _) =
+            waiting.filter(|(_, it)| it.wants_thread()).min_by_key(|(_, it)| self.shares.rank(it.served, || it.standing()))?;
         let tenant = self.tenants.get_mut(&number)?;
-        self.level = self.level.max(tenant.served);
-        tenant.served = tenant.served.max(self.level.saturating_sub(SAVED));
+        self.shares.begin(&mut tenant.served);
         let (id, call) = match tenant.resumed.pop_first() {
             Some(id) => (id, self.calls.remove(&id)?.1),
             None => tenant.pop(now)?,
@@ -244,10 +239,7 @@ impl Rules {
             Some((State::Computing { is_woken }, _)) => *is_woken = true,
             Some((State::Idle, _)) => {
                 let Some((_, mut call)) = self.calls.remove(&id) else { return };
-                if !call.used.is_zero() {
-                    call.idle += now.saturating_sub(call.since);
-                    call.was_woken = true;
-                }
+                call.idle += now.saturating_sub(call.since);
                 self.enqueue(id, call, now);
             }
             _ => {}
@@ -259,19 +251,19 @@ impl Rules {
         let Some(((state, mut call), tenant)) = self.calls.remove(&id).zip(self.tenants.get_mut(&id.guest.tenant)) else {
             return;
         };
-        tenant.share = Share::of(turn.cores, self.threads);
+        tenant.cores = turn.cores.unwrap_or(f64::MAX).min(count(self.threads));
         // A function that blocks takes the thread from others too. A long stall is more likely that of the machine.
         let taken = now.saturating_sub(call.since).min(BLOCKED).max(turn.used);
-        tenant.served += taken;
+        self.shares.charge(&mut tenant.served, taken);
+        // Other processes can leave a thread a quarter of its time, so only an eighth shows blocking.
         tenant.blocks = taken > turn.used * 8;
+        let has_yielded = state == State::Computing { is_woken: true };
         if let Some((served, queue)) = tenant.guests.get_mut(&id.guest) {
-            *served += taken;
-            queue.charge(&mut call, turn.used);
+            tenant.shares.charge(served, taken);
+            queue.charge(&mut call, turn.used, has_yielded);
         }
-        call.was_woken = false;
         call.terms = Terms { is_refusable: false, is_urgent: turn.is_urgent, ..call.terms };
-        if state == (State::Computing { is_woken: true }) {
-            call.is_begun |= call.is_first;
+        if has_yielded {
             self.enqueue(id, call, now);
         } else {
             self.calls.insert(id, (State::Idle, Call { since: now, ..call }));
@@ -282,11 +274,11 @@ impl Rules {
     pub(super) fn leave(&mut self, id: CallId, has_finished: bool, now: Time) {
         self.release(id);
         let call = self.calls.remove(&id);
-        let Some((queue, share)) = self.queue(id.guest, now) else { return };
-        match call.or_else(|| Some((State::Idle, queue.remove(id.number)?))) {
-            None | Some((State::Refused, _)) => {}
-            Some((_, call)) if has_finished => queue.finished(&call),
-            Some((_, call)) => queue.lost(&call, share),
+        if let Some(queue) = self.queue(id.guest)
+            && let Some((state, call)) = call.or_else(|| Some((State::Idle, queue.remove(id.number, now)?)))
+            && state != State::Refused
+        {
+            queue.end(&call, has_finished, now);
         }
     }
 
@@ -311,33 +303,33 @@ impl Rules {
                 *state = State::Idle;
             }
         }
+        // A tenant that pauses for its quota takes nothing from the others.
+        let competes = |tenant: &&Tenant| tenant.wants_thread() || tenant.active.iter().any(|id| self.turns.contains_key(id));
+        let competing = self.waiting.iter().filter_map(|number| self.tenants.get(number)).filter(competes);
+        self.shares.review(competing.map(Tenant::standing), count(self.threads));
         let mut refused = Vec::new();
         self.waiting.retain(|tenant| {
             let Some(tenant) = self.tenants.get_mut(tenant) else { return false };
+            let queues = tenant.guests.values().filter(|(_, queue)| !queue.is_empty());
+            tenant.shares.review(queues.map(|(_, queue)| queue.standing()), tenant.cores);
+            let share = Share::of(tenant.cores, self.threads, &self.shares, &tenant.shares);
             for (&guest, (_, queue)) in &mut tenant.guests {
-                queue.advance(now);
-                while let Some((number, call)) = queue.pop_refused(tenant.share) {
-                    self.calls.insert(CallId { guest, number }, (State::Refused, call));
-                    refused.push(CallId { guest, number });
-                }
+                refused.extend(queue.review(share, now).into_iter().map(|number| CallId { guest, number }));
             }
-            tenant.has_queued() || !tenant.resumed.is_empty()
+            tenant.queues().next().is_some() || !tenant.resumed.is_empty()
         });
+        self.calls.extend(refused.iter().map(|id| (*id, (State::Refused, Call::default()))));
         refused
     }
 
-    fn queue(&mut self, guest: GuestId, now: Time) -> Option<(&mut Queue, Share)> {
-        let tenant = self.tenants.get_mut(&guest.tenant)?;
-        let (_, queue) = tenant.guests.get_mut(&guest)?;
-        queue.advance(now);
-        Some((queue, tenant.share))
+    fn queue(&mut self, guest: GuestId) -> Option<&mut Queue> {
+        Some(&mut self.tenants.get_mut(&guest.tenant)?.guests.get_mut(&guest)?.1)
     }
 
     fn enqueue(&mut self, id: CallId, call: Call, now: Time) {
-        if let Some((queue, share)) = self.queue(id.guest, now) {
-            queue.push(id.number, call, share);
-            self.waiting.insert(id.guest.tenant);
-        }
+        let Some(queue) = self.queue(id.guest) else { return };
+        queue.push(id.number, call, now);
+        self.waiting.insert(id.guest.tenant);
     }
 
     fn release(&mut self, id: CallId) {
@@ -347,4 +339,8 @@ impl Rules {
             tenant.resumed.remove(&id);
         }
     }
+}
+
+fn count(number: usize) -> f64 {
+    u32::try_from(number).unwrap_or(u32::MAX).into()
 }

@@ -1,288 +1,235 @@
 //! The calls of one guest that wait for a thread: which is next, and which are refused.
 //!
-//! No single order suits all loads, and nobody knows what a call will need. So four [orders](Order) share the guest's time.
-//!
-//! As in `CoDel`, only a queue that has stood for a while shows overload. An estimate alone refuses nothing.
+//! Calls rotate. Those whose deadlines are at risk pool their turns in a line, which ends one after the other. So a call that is not at
+//! risk has the share that round robin would give it. As in `CoDel`, only a queue that has stood or lost a call shows overload.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::estimates::{Costs, History, Rate, count};
-use super::{Call, Share, Time};
+use super::estimates::{Costs, History};
+use super::shares::{LEAD, Share, Standing};
+use super::{Call, SLICE, Time, count};
 
-/// The most work in line that is still shared freely, and the allowance of a call without a deadline.
-const SECOND: Duration = Duration::from_secs(1);
+/// Stands for the deadline of a call without one: about as long as a person waits for a page.
+const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The least time for which costs are believed while no call ends.
-const MEMORY: Duration = Duration::from_secs(10);
+/// Ten slices. Shorter waits say nothing on a busy machine. A call on an unknown route is assumed to need this long.
+const MOMENT: Duration = SLICE.saturating_mul(10);
 
-/// A few turns. Shorter times say nothing on a busy machine.
-const MOMENT: Duration = Duration::from_millis(50);
+/// The time between two reviews, for each call. A review takes under 1 µs for each, so it costs under 1 % of a core.
+const REVIEW: Duration = Duration::from_micros(100);
 
-/// The ways to choose the next call.
+/// The least share of an order. Overload may waste two such shares, and still serves 0.8 of the capacity.
+const TENTH: f64 = 0.1;
+
+/// The orders in which calls are chosen. A call can be in several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Calls that others may wait for, in rotation.
+    /// Calls that others may wait for. They get as much time as all other orders together.
     Urgent,
-    /// The call that has computed least, so that short calls pass long ones.
-    Shortest,
-    /// One call after the other, so that they do not all miss their deadlines together.
-    Line,
-    /// The call whose last turn is longest ago, so that none stands still.
     Rotation,
+    Line,
+    /// Calls in line that get turns beside it, new ones first. In overload, only those that may be cheap or have no deadline.
+    Spare,
 }
+
+/// The parts of the line. Late calls are served newest first.
+const BEGUN: u8 = 0;
+const WITH_DEADLINE: u8 = 1;
+const WITHOUT_DEADLINE: u8 = 2;
+const LATE: u8 = 3;
+
+/// Where a call is in each order.
+type Keys = [Option<(u8, u64)>; 4];
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    calls: BTreeMap<u64, Call>,
-    /// Calls that the line has begun to serve.
-    begun: BTreeSet<u64>,
-    /// Its further calls, without those that are late or have used up their allowance.
-    line: BTreeSet<u64>,
-    used_in_line: Duration,
-    /// The same for calls without a deadline. They can wait, so they cause no refusal.
-    batch: BTreeSet<u64>,
-    /// Calls that left the line while no costs were known. They return with the first costs, or their work would count for nothing.
-    guessed_late: BTreeSet<u64>,
-    /// The numbers are inverted, so that the newest of equal calls is first.
-    by_use: BTreeSet<(Duration, u64)>,
-    rotation: BTreeSet<(Time, u64)>,
-    urgent: BTreeSet<(Time, u64)>,
-    woken: BTreeSet<(Time, u64)>,
-    /// By their deadlines.
-    refusable: BTreeSet<(Time, u64)>,
+    calls: BTreeMap<u64, (Call, Keys)>,
+    orders: [BTreeSet<((u8, u64), u64)>; 4],
     /// The time that each order has had, divided by its weight.
     spent: [Duration; 4],
+    places: u64,
     history: History,
-    costs: Option<Costs>,
-    costs_until: Time,
-    rate: Rate,
-    now: Time,
-    /// Whether a call was refused since the line was last empty.
-    is_shedding: bool,
-    /// Calls have waited in vain. The oldest ones are likely to be given up next, so the line takes the newest.
-    losing_until: Time,
-    /// A call has used up its allowance, and none has ended since. Those that came with it may be loops too.
-    suspects_loops: bool,
-    /// A call was lost although it had its time. More such calls may follow, and would waste the time of the line.
-    looping_until: Time,
+    share: Share,
+    next_review: Time,
+    /// How many times as long as its CPU time a call takes in rotation.
+    stretch: f64,
+    /// A quarter of what the most expensive route in the queue needs. Refusing a call that needs less would save little.
+    cheap: Duration,
+    /// The CPU time that calls with deadlines still need, and the longest that one of them has waited.
+    backlog: (Duration, Duration),
+    /// After how long a waiting call was lost, and until when that is taken for the deadline of all.
+    patience: (Duration, Time),
+    /// The line has lost a call that it had begun, so it begins them too late. Until then it takes the newest.
+    newest_until: Time,
+    /// A call was refused or lost. That shows overload for [`PATIENCE`], or until the queue is empty.
+    shedding_until: Time,
 }
 
-/// Events.
 impl Queue {
-    /// Precedes every other event.
-    pub(super) fn advance(&mut self, now: Time) {
-        if !self.is_empty() {
-            self.rate.add(now.saturating_sub(self.now), Duration::ZERO);
-        } else if now > self.now + SECOND {
-            self.rate = Rate::default();
-        }
-        if now > self.costs_until && self.costs.take().is_some() {
-            self.history = History::default();
-        }
-        self.now = now;
+    pub(super) fn push(&mut self, number: u64, mut call: Call, now: Time) {
+        self.shedding_until = if self.is_empty() { now } else { self.shedding_until };
+        self.places += 1;
+        (call.since, call.place) = (now, call.place.or(Some(self.places)));
+        let keys = self.keys(number, &call, now);
+        self.reorder(number, Keys::default(), keys);
+        self.calls.insert(number, (call, keys));
     }
 
-    pub(super) fn push(&mut self, number: u64, mut call: Call, share: Share) {
-        call.since = self.now;
-        if call.used > self.allowance(&call, share) {
-            self.suspects_loops |= std::mem::take(&mut call.is_begun);
-        } else if call.is_begun {
-            self.begun.insert(number);
-        } else if call.terms.limit.is_none() {
-            self.batch.insert(number);
-        } else {
-            self.line.insert(number);
-            self.used_in_line += call.used;
-        }
-        self.by_use.insert((call.used, !number));
-        match call.deadline().filter(|_| call.terms.is_refusable) {
-            Some(deadline) => self.refusable.insert((deadline, number)),
-            None => self.rotation.insert((call.since, number)),
-        };
-        if call.terms.is_urgent {
-            self.urgent.insert((call.since, number));
-        } else if call.was_woken {
-            self.woken.insert((call.since, number));
-        }
-        self.calls.insert(number, call);
+    pub(super) fn remove(&mut self, number: u64, now: Time) -> Option<Call> {
+        let (call, keys) = self.calls.remove(&number)?;
+        self.reorder(number, keys, Keys::default());
+        Some(Call { queued: call.queued(now), ..call })
     }
 
-    pub(super) fn remove(&mut self, number: u64) -> Option<Call> {
-        self.leave_line(number);
-        let mut call = self.calls.remove(&number)?;
-        self.batch.remove(&number);
-        self.guessed_late.remove(&number);
-        self.begun.remove(&number);
-        self.by_use.remove(&(call.used, !number));
-        self.rotation.remove(&(call.since, number));
-        self.woken.remove(&(call.since, number));
-        self.urgent.remove(&(call.since, number));
-        self.refusable.remove(&(call.deadline().unwrap_or_default(), number));
-        self.is_shedding &= !self.line.is_empty() || !self.refusable.is_empty();
-        call.queued += self.now.saturating_sub(call.since);
-        Some(call)
+    fn reorder(&mut self, number: u64, old: Keys, new: Keys) {
+        for ((order, old), new) in self.orders.iter_mut().zip(old).zip(new).filter(|((_, old), new)| old != new) {
+            old.map(|key| order.remove(&(key, number)));
+            order.extend(new.map(|key| (key, number)));
+        }
     }
 
     /// Takes the call that computes next.
-    pub(super) fn pop(&mut self, share: Share) -> Option<(u64, Call)> {
-        let (least, shortest) = self.by_use.first().map(|(used, number)| (*used, !number))?;
-        let rotation = self.rotation.first().map(|(_, number)| *number);
-        // If most calls are urgent, none is.
-        let are_few = |some: &&BTreeSet<_>| some.len() <= self.calls.len().div_ceil(2);
-        let urgent = [&self.urgent, &self.woken].into_iter().filter(are_few).find_map(BTreeSet::first);
-        let choices = [
-            (Order::Urgent, 16, urgent.map(|(_, number)| *number)),
-            (Order::Shortest, self.weight_of_shortest(least, share), Some(shortest)),
-            (Order::Line, 16, self.next_in_line(share).or(rotation).or(Some(shortest))),
-            (Order::Rotation, 1, rotation),
-        ];
-        let choices = choices.into_iter().filter_map(|(order, weight, number)| Some((order, weight, number?)));
-        let (order, weight, number) = choices.filter(|choice| choice.1 > 0).min_by_key(|choice| self.spent[choice.0 as usize])?;
-        // An order saves nothing up while it has no call.
-        self.spent = self.spent.map(|spent| spent.max(self.spent[order as usize]));
-        let is_first = order == Order::Line && (self.line.contains(&number) || self.batch.contains(&number));
-        Some((number, Call { chosen_by: Some((order, weight)), is_first, ..self.remove(number)? }))
+    pub(super) fn pop(&mut self, now: Time) -> Option<(u64, Call)> {
+        let rotating = count(self.orders[Order::Rotation as usize].len()) / count(self.calls.len());
+        // Until overload shows, the line has a third: with a half, a p95 exceeds 1.25 times that of round robin in the simulation.
+        // Without any costs it has that half, because only a call that ends can tell them.
+        let line = if self.is_overloaded(now) { 1.0 - TENTH } else { 1.0 / if self.cheap.is_zero() { 2.0 } else { 3.0 } };
+        let pooled = (1.0 - rotating).max(TENTH);
+        let weights = [1.0, rotating.max(TENTH), pooled * line, pooled * (1.0 - line)];
+        let orders = [Order::Urgent, Order::Rotation, Order::Line, Order::Spare].into_iter();
+        let firsts = orders.filter_map(|order| Some((order, *self.orders[order as usize].first()?)));
+        let (order, ((part, _), number)) = firsts.min_by_key(|(order, _)| self.spent[*order as usize])?;
+        // An order saves up two slices, or it would lose its share whenever its only call computes.
+        self.spent = self.spent.map(|spent| spent.max(self.spent[order as usize].saturating_sub(SLICE * 2)));
+        let (call, is_first) = (self.remove(number, now)?, order == Order::Line && part != LATE);
+        Some((number, Call { chosen_by: Some((order, weights[order as usize])), is_begun: call.is_begun || is_first, ..call }))
     }
 
-    /// A call has had a turn.
-    pub(super) fn charge(&mut self, call: &mut Call, used: Duration) {
+    /// A call has had a turn. If it then waits for the host, it keeps its place until it has had a whole slice.
+    pub(super) fn charge(&mut self, call: &mut Call, used: Duration, has_yielded: bool) {
         if let Some((order, weight)) = call.chosen_by {
-            self.spent[order as usize] += used / weight;
+            self.spent[order as usize] += used.div_f64(weight);
         }
-        if !self.is_empty() {
-            self.rate.add(Duration::ZERO, used);
-        }
-        call.used += used;
+        let slices = |time: Duration| time.as_micros() / SLICE.as_micros();
+        call.place = call.place.filter(|_| !has_yielded && slices(call.used + used) == slices(call.used));
+        (call.used, call.has_waited, call.is_begun) = (call.used + used, !has_yielded, call.is_begun && has_yielded);
     }
 
-    /// A call has ended by itself.
-    pub(super) fn finished(&mut self, call: &Call) {
-        self.costs = Some(self.history.add(call.used, call.idle));
-        for number in std::mem::take(&mut self.guessed_late) {
-            self.line.insert(number);
-            self.used_in_line += self.calls.get(&number).map_or(Duration::ZERO, |call| call.used);
+    /// A call has ended by itself, or else by its deadline or its caller. One that needed more than usual says nothing of overload.
+    pub(super) fn end(&mut self, call: &Call, has_finished: bool, now: Time) {
+        if has_finished {
+            return self.history.add(call.terms.route, call.used, call.idle, now);
         }
-        self.costs_until = self.now + MEMORY.max(self.now.saturating_sub(call.arrived) * 2);
-        self.suspects_loops = false;
-    }
-
-    /// A call was ended by its deadline or by its caller.
-    pub(super) fn lost(&mut self, call: &Call, share: Share) {
-        let age = self.now.saturating_sub(call.arrived);
-        let was_given_up = call.deadline().is_none_or(|deadline| self.now + MOMENT < deadline);
-        let blames_line = match self.costs {
-            Some(costs) => call.used <= costs.max && (was_given_up || call.is_begun),
-            None => call.used < age.mul_f64(share.cores.min(1.0)) / 8,
-        };
-        if blames_line && call.queued > MOMENT.max(age / 4) {
-            self.losing_until = self.losing_until.max(self.now + age.min(MEMORY));
-        } else if self.costs.is_none_or(|costs| call.used > costs.max) {
-            self.looping_until = self.now + MEMORY;
+        let (age, costs) = (now.saturating_sub(call.arrived), self.history.costs(call.terms.route));
+        self.newest_until = if call.is_begun { now + age.min(PATIENCE) } else { self.newest_until };
+        if call.queued > MOMENT.max(age / 4) && call.used <= costs.map_or(MOMENT, |costs| costs.high.max(MOMENT)) {
+            self.shedding_until = now + PATIENCE;
+            let was_given_up = call.terms.limit.is_none_or(|limit| age + MOMENT < limit);
+            self.patience = if was_given_up { (age, now + age.min(PATIENCE)) } else { self.patience };
         }
     }
 
-    /// Whether a new call with this time limit is refused.
-    pub(super) fn refuses(&mut self, limit: Duration, share: Share) -> bool {
-        let Some(costs) = self.costs.filter(|costs| !costs.are_mixed() && !self.suspects_loops) else { return false };
-        let (left, backlog) = (limit.saturating_sub(costs.idle).max(limit / 4), self.backlog(costs.mean, share));
-        let has_stood = self.oldest().is_some_and(|call| call.queued + self.now.saturating_sub(call.since) > left / 4);
-        // The mean may be that of other calls than those in line.
-        self.is_shedding |= has_stood && backlog.min(self.backlog(costs.last, share)) > left;
-        // A line that just fits would leave no room for errors of the estimate.
-        self.is_shedding && backlog > left / 2 && self.line.len() > share.threads
+    /// Whether a new call is refused. It has at least a quarter of its time for the queue, however long others wait for the host.
+    pub(super) fn refuses(&mut self, limit: Duration, route: u64, now: Time) -> bool {
+        let costs = self.history.costs(route).filter(|_| count(self.calls.len()) > self.share.cores.ceil());
+        let Some(costs) = costs.filter(|costs| costs.low > self.cheap) else { return false };
+        let (left, (work, longest_wait)) = (limit.saturating_sub(costs.idle).max(limit / 4), self.backlog);
+        let (fits, has_stood) = (left.mul_f64(self.share.cores), longest_wait > left / 4);
+        // Once it sheds load, it takes only half of what fits. That leaves room for errors of the estimate.
+        let refuses = (has_stood && work > fits) || (now < self.shedding_until && work > fits / 2);
+        self.shedding_until = if refuses { now + PATIENCE } else { self.shedding_until };
+        self.backlog.0 += if refuses { Duration::ZERO } else { costs.mean };
+        refuses
     }
 
-    /// Takes a call that has not started, and has no time left even if it is a cheap one.
-    pub(super) fn pop_refused(&mut self, share: Share) -> Option<(u64, Call)> {
-        let (costs, &(deadline, number)) = (self.costs?, self.refusable.first()?);
-        let need = (self.time_for(costs.low, share) + costs.idle).max(MOMENT).min(self.calls.get(&number)?.terms.limit? / 4);
-        if self.now + need < deadline || !(self.is_shedding || self.calls.len() > share.threads) {
-            return None;
+    /// Judges all calls again, if that is due. In overload, it takes those that have not started and have no time left.
+    pub(super) fn review(&mut self, share: Share, now: Time) -> Vec<u64> {
+        if now < self.next_review {
+            return Vec::new();
         }
-        self.is_shedding = true;
-        Some((number, self.remove(number)?))
+        let (mut calls, mut refused, sheds) = (std::mem::take(&mut self.calls), Vec::new(), self.is_overloaded(now));
+        let means = calls.values().filter_map(|(call, _)| Some(self.history.costs(call.terms.route)?.mean));
+        (self.cheap, self.backlog) = (means.max().unwrap_or_default() / 4, Default::default());
+        (self.share, self.stretch) = (share, count(calls.len()) / share.cores);
+        self.next_review = now + REVIEW.mul_f64(count(calls.len()));
+        for (&number, (call, keys)) in &mut calls {
+            let (costs, new) = (self.history.costs(call.terms.route), self.keys(number, call, now));
+            self.reorder(number, std::mem::replace(keys, new), new);
+            let has_no_time = |limit: Duration| self.next_review + MOMENT.min(limit / 4) >= call.arrived + limit;
+            refused.extend((sheds && call.terms.is_refusable && call.terms.limit.is_some_and(has_no_time)).then_some(number));
+            let counts = |it: &Costs| call.limit(now).is_some() && call.used <= it.high && !matches!(new[2], Some((LATE, _)));
+            if let Some(costs) = costs.filter(counts) {
+                // The mean may be that of other calls than those in the queue.
+                let work = costs.mean.min(costs.last).saturating_sub(call.used);
+                self.backlog = (self.backlog.0 + work, self.backlog.1.max(call.queued(now)));
+            }
+        }
+        self.calls = calls;
+        self.shedding_until = if refused.is_empty() { self.shedding_until } else { now + PATIENCE };
+        refused.into_iter().filter(|number| self.remove(*number, now).is_some()).collect()
     }
-}
 
-/// Decisions.
-impl Queue {
     pub(super) fn is_empty(&self) -> bool {
         self.calls.is_empty()
     }
 
-    /// The processor time that would be wasted if the line did not go on with its call.
-    pub(super) fn at_stake(&self) -> Duration {
-        self.begun.first().and_then(|number| self.calls.get(number)).map_or(Duration::ZERO, |call| call.used)
-    }
-
-    fn next_in_line(&mut self, share: Share) -> Option<u64> {
-        while let Some(call) = self.oldest()
-            && self.is_late(call, share)
-        {
-            let number = *self.line.first()?;
-            self.leave_line(number);
-            if self.costs.is_none() {
-                self.guessed_late.insert(number);
-            }
-        }
-        let can_wait = self.oldest().is_none_or(|call| call.queued + self.now.saturating_sub(call.since) < MOMENT);
-        let is_older = self.batch.first().is_some_and(|batch| self.line.first().is_none_or(|first| batch < first));
-        let line = if can_wait && is_older { &self.batch } else { &self.line };
-        let next = if self.now < self.losing_until || self.suspects_loops { line.last() } else { line.first() };
-        self.begun.first().or(next).copied()
-    }
-
-    fn leave_line(&mut self, number: u64) {
-        if self.line.remove(&number) {
-            self.used_in_line -= self.calls.get(&number).map_or(Duration::ZERO, |call| call.used);
+    pub(super) fn standing(&self) -> Standing {
+        let first = self.orders[Order::Line as usize].first();
+        match first.and_then(|((part, _), number)| Some((*part, &self.calls.get(number)?.0))) {
+            None => Standing::Safe,
+            Some((BEGUN, call)) if call.used < LEAD => Standing::Ending,
+            Some((LATE, _)) if self.orders[Order::Rotation as usize].is_empty() => Standing::Late,
+            // That leaves it a fifth of its time until it is late.
+            Some((_, call)) if call.queued(self.next_review) > call.terms.limit.unwrap_or(PATIENCE) * 2 / 5 => Standing::Due,
+            Some(_) => Standing::AtRisk,
         }
     }
 
-    fn oldest(&self) -> Option<&Call> {
-        self.calls.get(self.line.first()?)
+    fn is_overloaded(&self, now: Time) -> bool {
+        self.share.is_crowded || now < self.shedding_until
     }
 
-    /// The longer the line is, the more of these turns go to calls that never end.
-    fn weight_of_shortest(&self, used: Duration, share: Share) -> u32 {
-        let relaxed = self.oldest().and_then(|call| call.terms.limit).map_or(SECOND, |limit| SECOND.min(limit / 3));
-        match self.costs {
-            Some(costs) if costs.are_mixed() && used <= costs.low * 2 => 3,
-            Some(_) if self.is_shedding => 0,
-            _ if self.now < self.losing_until => 1,
-            _ if self.now < self.looping_until && self.calls.len() <= 4 * share.threads => 128,
-            Some(costs) if self.backlog(costs.mean, share) + self.batch_time(costs, share) > relaxed => 1,
-            _ => 16,
+    /// The time that a call has: until its deadline, or until clients give up.
+    fn time(&self, call: &Call, now: Time) -> Option<Duration> {
+        call.limit(now).into_iter().chain((now < self.patience.1).then_some(self.patience.0)).min()
+    }
+
+    fn keys(&self, number: u64, call: &Call, now: Time) -> Keys {
+        let (costs, place) = (self.history.costs(call.terms.route), call.place.map(|place| (1, place)));
+        let (urgent, need) = (place.filter(|_| call.terms.is_urgent), costs.map_or(MOMENT, |costs| costs.mean).max(call.used));
+        // A deadline is at risk if rotation would take half of it. The other half is for the line.
+        let fits = call.queued(now) + need.mul_f64(self.stretch) < self.time(call, now).unwrap_or(PATIENCE) / 2;
+        let is_safe = !call.is_begun && (fits || need <= self.cheap) && (costs.is_some() || !self.share.is_crowded);
+        if is_safe || call.used > self.allowance(call, costs) {
+            return [urgent, place, None, None];
         }
+        let by_age = if now < self.newest_until && self.is_overloaded(now) { !number } else { number };
+        let line = match call.limit(now) {
+            _ if call.is_begun => (BEGUN, number),
+            _ if self.is_late(call, costs, now) => (LATE, !number),
+            Some(_) => (WITH_DEADLINE, by_age),
+            None => (WITHOUT_DEADLINE, by_age),
+        };
+        // A call whose wait has just ended may have got a lock, which only its next turn shows.
+        let may_be_cheap = call.has_waited || costs.is_none_or(|costs| costs.low <= self.cheap && call.used < costs.low * 2);
+        let is_spared = !self.is_overloaded(now) || may_be_cheap || call.limit(now).is_none();
+        [urgent, None, Some(line), if call.used.is_zero() { Some((0, !number)) } else { place }.filter(|_| is_spared)]
     }
 
-    /// How long a call can compute before it loses its place in line.
-    fn allowance(&self, call: &Call, share: Share) -> Duration {
-        let Some(costs) = self.costs else { return call.terms.limit.unwrap_or(SECOND) };
-        call.terms.limit.map_or(SECOND, |limit| SECOND.min(limit / 4)).mul_f64(share.cores.min(1.0)).max(costs.high * 2)
+    /// After this much CPU time a call may be a loop, and rotates again. The line is then held up for a quarter of a short deadline,
+    /// or for twice as long as by a usual call. Without costs, only a call that runs to its end can tell what is usual.
+    fn allowance(&self, call: &Call, costs: Option<Costs>) -> Duration {
+        let (time, speed) = (call.terms.limit.unwrap_or(PATIENCE), self.share.speed);
+        costs.map_or(time.mul_f64(speed), |costs| (time.min(PATIENCE).mul_f64(speed) / 4).max(costs.high * 2))
     }
 
-    /// Whether a usual call would probably miss this one's deadline.
-    fn is_late(&self, call: &Call, share: Share) -> bool {
-        let Some(limit) = call.terms.limit else { return false };
-        let need = self.costs.map_or(limit, |costs| {
-            self.time_for(costs.expected().saturating_sub(call.used) * 3 / 2, share) + costs.idle.saturating_sub(call.idle)
-        });
-        self.now + need.min(limit * 3 / 4) > call.arrived + limit
-    }
-
-    /// How long the calls in line will take.
-    fn backlog(&self, each: Duration, share: Share) -> Duration {
-        let work = each * count(self.line.len());
-        work.saturating_sub(self.used_in_line).div_f64(self.rate.cores(share.cores))
-    }
-
-    fn batch_time(&self, costs: Costs, share: Share) -> Duration {
-        (costs.mean * count(self.batch.len())).div_f64(self.rate.cores(share.cores))
-    }
-
-    /// How long one call takes for this work.
-    fn time_for(&self, work: Duration, share: Share) -> Duration {
-        work.div_f64(self.rate.cores(share.cores)) * count(share.threads)
+    /// Whether a call would probably fail, even if the line began with it now. Half as much again as a long call allows for the other
+    /// orders. Costs are those of survivors, so in overload no call may wait much longer than the half that puts it at risk.
+    fn is_late(&self, call: &Call, costs: Option<Costs>, now: Time) -> bool {
+        let (Some(time), speed @ f64::MIN_POSITIVE..) = (self.time(call, now), self.share.speed) else { return false };
+        let need = |it: Costs| it.high.saturating_sub(call.used).div_f64(speed) * 3 / 2 + it.idle * call.idle.is_zero().into();
+        ((costs.is_none() || self.is_overloaded(now)) && call.queued(now) > time * 3 / 5)
+            || now + costs.map_or(Duration::ZERO, need).min(time * 3 / 4) > call.arrived + time
     }
 }

@@ -1,5 +1,11 @@
-use super::simulation::{End, Job, Outcome, THREADS, ms, simulate};
+//! What the rules promise in overload and to holders. [`round_robin`] compares them with the plain way.
+
+use self::simulation::{End, Job, Outcome, THREADS, ms, simulate};
 use super::{Answer, GuestId, Rules, Terms, Turn};
+
+mod round_robin;
+mod simulation;
+mod workloads;
 
 /// Quotas, and the capacities that they give, in percent of a core.
 const QUOTAS: [(Option<u32>, u32); 3] = [(None, ALL), (Some(50), 50), (Some(10), 10)];
@@ -230,6 +236,39 @@ fn tenant_that_blocks_gets_more_threads_until_it_pauses() {
     let next: Vec<_> = std::iter::from_fn(|| rules.grant(ms(12))).collect();
     rules.pause(next[0]);
     assert_eq!((first.len(), next.len(), rules.grant(ms(12))), (1, 2, None));
+}
+
+#[test]
+fn first_call_of_a_batch_ends_early() {
+    let outcomes = simulate(Some(10), Job { cost: 30, deadline: None, ..usual() }.times(12));
+    assert!(outcomes[0].at < outcomes[11].at / 3, "{outcomes:?}");
+}
+
+#[test]
+fn holder_that_waits_for_the_store_does_not_wait_for_a_round_each_time() {
+    let worker = Job { repeats_until: 2_000, deadline: Some(30_000), ..usual() };
+    let holder = Job { at: 1_000, cost: 4, wait: Some((1, 1)), is_stream: true, patience: Some(150), ..usual() };
+    assert_served(None, worker.times(32).chain([holder]), |_| true);
+}
+
+#[test]
+fn response_that_outlives_its_limit_goes_on_during_overload() {
+    let stream = Job { route: 1, cost: 200, wait: Some((10, 500)), is_stream: true, patience: Some(LONG), ..usual() };
+    assert_served(None, stream.times(1).chain(usual().load(5 * ALL, 1..LONG)), |job| job.is_stream);
+}
+
+#[test]
+fn tenants_that_pause_for_their_quotas_are_no_crowd() {
+    let mut rules = Rules::new(1);
+    for tenant in (0..50).flat_map(|tenant| [tenant; 2]) {
+        rules.arrive(GuestId { tenant, number: 0 }, Terms::default(), Some(0.001), ms(0));
+    }
+    let is_crowded = |rules: &mut Rules, now| (now..now + 2).map(|now| (rules.tick(ms(now)), rules.is_crowded()).1).last();
+    assert_eq!(is_crowded(&mut rules, 0), Some(true));
+    while let Some(call) = rules.grant(ms(10)) {
+        rules.pause(call);
+    }
+    assert_eq!(is_crowded(&mut rules, 10), Some(false));
 }
 
 #[test]
