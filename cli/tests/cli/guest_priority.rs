@@ -16,7 +16,7 @@ mod floods {
             for _ in 0..2 * std::thread::available_parallelism().unwrap().get() {
                 scope.spawn(|| {
                     while !has_ended.load(Relaxed) {
-                        std::hint::spin_loop()
+                        std::hint::spin_loop();
                     }
                 });
             }

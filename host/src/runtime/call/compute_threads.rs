@@ -249,7 +249,8 @@ impl<T: Send + 'static> Run<T> {
     }
 
     fn in_state(state: RunState<T>, treatment: Treatment<T>, placement: Arc<Placement>, ending: TaskTracker) -> Self {
-        let computed = Computed::default();
+        // In an overloaded process, the first calls of hundreds of guests must not each take two more epochs here.
+        let computed = Computed { is_exact: scheduler::is_crowded(), ..Computed::default() };
         Self { state, computed, treatment, is_about_to_move: false, pause: None, placement, ending }
     }
 

@@ -32,6 +32,7 @@ const PATIENCE: Duration = Duration::from_mins(3);
 
 /// The limits and the load of one run. Chances are percentages.
 #[derive(Debug, Clone, Copy, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Setup {
     seed: u64,
     tenants: u64,

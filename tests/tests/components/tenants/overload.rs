@@ -117,6 +117,15 @@ async fn batch_without_deadlines_completes_and_its_first_call_ends_early() {
 }
 
 #[tokio::test]
+async fn endless_deadline_is_as_good_as_none() {
+    let (runtime, work) = (runtime().await, computing(Duration::from_millis(20)).await);
+    let (_tenant, guest) =
+        Kind::Plugin.add(&runtime, "shop", granted().call_limits(CallLimits::default().deadline(Duration::MAX))).await;
+    // Later calls arrive at a queue whose costs are known.
+    stream::iter(0..40).for_each_concurrent(10, |_| guest.answers(&work, "ok")).await;
+}
+
+#[tokio::test]
 async fn endless_loops_and_unpolled_callers_hold_up_no_call_of_their_tenant() {
     let (runtime, work) = (runtime().await, computing(Duration::from_millis(15)).await);
     for kind in KINDS {

@@ -122,7 +122,7 @@ impl GuestQueue {
 
     /// Whether a new call with this time limit would start too late.
     pub(super) fn refuses(&self, limit: Duration, route: Route) -> bool {
-        self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, route.0, now)))
+        limit < DISTANT && self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, route.0, now)))
     }
 
     /// Reports the refusal of a call that has waited, and returns the error.

@@ -17,17 +17,17 @@ pub(super) struct Costs {
     pub(super) high: Duration,
     pub(super) mean: Duration,
     pub(super) last: Duration,
-    /// How long the last call and three quarters of all wait for the host at least.
+    /// The last call and three quarters of all wait for the host for at least this time.
     pub(super) idle: Duration,
 }
 
 /// When its last call ended, the CPU time and the idle time of its calls, and their summary.
-type Route = (Time, VecDeque<[Duration; 2]>, Option<Costs>);
+type Record = (Time, VecDeque<[Duration; 2]>, Option<Costs>);
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    routes: BTreeMap<u64, Route>,
-    /// The route that was last forgotten stands for unknown ones, because a guest with that many may have a new one for each call.
+    routes: BTreeMap<u64, Record>,
+    /// The costs of the route that was forgotten last. If each call has a new route, the next call is like that one.
     forgotten: Option<Costs>,
 }
 
@@ -42,7 +42,7 @@ impl History {
         let (mean, idle) = (column(0).sum::<Duration>().div_f64(count(calls.len())), nth(1, calls.len() / 4).min(idle));
         (*ended, *costs) = (now, Some(Costs { low, high, mean, last: used, idle }));
         // Cheap routes stay longest, because overload spares only those that it knows.
-        let stale = |(ended, _, costs): &Route| now.abs_diff(*ended).as_millis() * costs.map_or(0, |it| it.mean.as_micros());
+        let stale = |(ended, _, costs): &Record| now.abs_diff(*ended).as_millis() * costs.map_or(0, |it| it.mean.as_micros());
         let stalest = || self.routes.iter().max_by_key(|(_, route)| stale(route)).map(|(route, _)| *route);
         if let Some(route) = (self.routes.len() > ROUTES).then(stalest).flatten() {
             self.forgotten = self.routes.remove(&route).and_then(|(.., costs)| costs);

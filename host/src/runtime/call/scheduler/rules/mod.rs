@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use self::queue::{Order, Queue};
+use self::queue::Queue;
 use self::shares::{Share, Shares, Standing};
 
 mod estimates;
@@ -83,7 +83,7 @@ struct Call {
     /// Its place in the rotation. `None` puts it at the end.
     place: Option<u64>,
     /// The order that gave it its last turn, and that order's weight.
-    chosen_by: Option<(Order, f64)>,
+    chosen_by: Option<(usize, f64)>,
     /// The line has begun to serve it, and stays with it until it waits or ends.
     is_begun: bool,
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::estimates::{Costs, History};
-use super::shares::{LEAD, Share, Standing};
+use super::shares::{Share, Standing};
 use super::{Call, SLICE, Time, count};
 
 /// Stands for the deadline of a call without one: about as long as a person waits for a page.
@@ -22,16 +22,11 @@ const REVIEW: Duration = Duration::from_micros(100);
 /// The least share of an order. Overload may waste two such shares, and still serves 0.8 of the capacity.
 const TENTH: f64 = 0.1;
 
-/// The orders in which calls are chosen. A call can be in several.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
-    /// Calls that others may wait for. They get as much time as all other orders together.
-    Urgent,
-    Rotation,
-    Line,
-    /// Calls in line that get turns beside it, new ones first. In overload, only those that may be cheap or have no deadline.
-    Spare,
-}
+/// The orders in which calls are chosen. Urgent calls get as much time as all others. A fourth order gives calls in line spare turns
+/// beside it: in overload, only those that may be cheap or holders, or have no deadline.
+const URGENT: usize = 0;
+const ROTATION: usize = 1;
+const LINE: usize = 2;
 
 /// The parts of the line. Late calls are served newest first.
 const BEGUN: u8 = 0;
@@ -91,46 +86,46 @@ impl Queue {
 
     /// Takes the call that computes next.
     pub(super) fn pop(&mut self, now: Time) -> Option<(u64, Call)> {
-        let rotating = count(self.orders[Order::Rotation as usize].len()) / count(self.calls.len());
-        // Until overload shows, the line has a third: with a half, a p95 exceeds 1.25 times that of round robin in the simulation.
-        // Without any costs it has that half, because only a call that ends can tell them.
+        let rotating = count(self.orders[ROTATION].len()) / count(self.calls.len());
+        // Before overload, the line gets a third of the pooled turns: a half makes a p95 exceed 1.25 times that of round robin.
+        // It gets that half while no costs are known, because only a call that ends shows them.
         let line = if self.is_overloaded(now) { 1.0 - TENTH } else { 1.0 / if self.cheap.is_zero() { 2.0 } else { 3.0 } };
         let pooled = (1.0 - rotating).max(TENTH);
         let weights = [1.0, rotating.max(TENTH), pooled * line, pooled * (1.0 - line)];
-        let orders = [Order::Urgent, Order::Rotation, Order::Line, Order::Spare].into_iter();
-        let firsts = orders.filter_map(|order| Some((order, *self.orders[order as usize].first()?)));
-        let (order, ((part, _), number)) = firsts.min_by_key(|(order, _)| self.spent[*order as usize])?;
+        let firsts = self.orders.iter().enumerate().filter_map(|(order, calls)| Some((order, *calls.first()?)));
+        let (order, ((part, _), number)) = firsts.min_by_key(|(order, _)| self.spent[*order])?;
         // An order saves up two slices, or it would lose its share whenever its only call computes.
-        self.spent = self.spent.map(|spent| spent.max(self.spent[order as usize].saturating_sub(SLICE * 2)));
-        let (call, is_first) = (self.remove(number, now)?, order == Order::Line && part != LATE);
-        Some((number, Call { chosen_by: Some((order, weights[order as usize])), is_begun: call.is_begun || is_first, ..call }))
+        self.spent = self.spent.map(|spent| spent.max(self.spent[order].saturating_sub(SLICE * 2)));
+        let (call, is_first) = (self.remove(number, now)?, order == LINE && part != LATE);
+        Some((number, Call { chosen_by: Some((order, weights[order])), is_begun: call.is_begun || is_first, ..call }))
     }
 
     /// A call has had a turn. If it then waits for the host, it keeps its place until it has had a whole slice.
     pub(super) fn charge(&mut self, call: &mut Call, used: Duration, has_yielded: bool) {
         if let Some((order, weight)) = call.chosen_by {
-            self.spent[order as usize] += used.div_f64(weight);
+            self.spent[order] += used.div_f64(weight);
         }
         let slices = |time: Duration| time.as_micros() / SLICE.as_micros();
         call.place = call.place.filter(|_| !has_yielded && slices(call.used + used) == slices(call.used));
         (call.used, call.has_waited, call.is_begun) = (call.used + used, !has_yielded, call.is_begun && has_yielded);
     }
 
-    /// A call has ended by itself, or else by its deadline or its caller. One that needed more than usual says nothing of overload.
+    /// A call has ended by itself, or else by its deadline or its caller. A loss shows overload if the call needed no more than usual,
+    /// and was in the queue for a quarter of its life: a slow upstream is not the cause then. Only a missed deadline causes refusals.
     pub(super) fn end(&mut self, call: &Call, has_finished: bool, now: Time) {
         if has_finished {
             return self.history.add(call.terms.route, call.used, call.idle, now);
         }
         let (age, costs) = (now.saturating_sub(call.arrived), self.history.costs(call.terms.route));
         self.newest_until = if call.is_begun { now + age.min(PATIENCE) } else { self.newest_until };
-        if call.queued > MOMENT.max(age / 4) && call.used <= costs.map_or(MOMENT, |costs| costs.high.max(MOMENT)) {
-            self.shedding_until = now + PATIENCE;
-            let was_given_up = call.terms.limit.is_none_or(|limit| age + MOMENT < limit);
-            self.patience = if was_given_up { (age, now + age.min(PATIENCE)) } else { self.patience };
+        match call.terms.limit {
+            _ if call.queued <= MOMENT.max(age / 4) || call.used > costs.map_or(MOMENT, |it| it.high.max(MOMENT)) => {}
+            Some(limit) if age + MOMENT >= limit => self.shedding_until = now + PATIENCE,
+            _ => self.patience = (age, now + age.min(PATIENCE)),
         }
     }
 
-    /// Whether a new call is refused. It has at least a quarter of its time for the queue, however long others wait for the host.
+    /// Whether a new call is refused. A quarter of its time is the least that is left to the queue, and the wait that rules out a burst.
     pub(super) fn refuses(&mut self, limit: Duration, route: u64, now: Time) -> bool {
         let costs = self.history.costs(route).filter(|_| count(self.calls.len()) > self.share.cores.ceil());
         let Some(costs) = costs.filter(|costs| costs.low > self.cheap) else { return false };
@@ -143,7 +138,7 @@ impl Queue {
         refuses
     }
 
-    /// Judges all calls again, if that is due. In overload, it takes those that have not started and have no time left.
+    /// Judges all calls again, if that is due. In overload, refuses unstarted calls in the last moment or quarter of their time.
     pub(super) fn review(&mut self, share: Share, now: Time) -> Vec<u64> {
         if now < self.next_review {
             return Vec::new();
@@ -158,7 +153,7 @@ impl Queue {
             self.reorder(number, std::mem::replace(keys, new), new);
             let has_no_time = |limit: Duration| self.next_review + MOMENT.min(limit / 4) >= call.arrived + limit;
             refused.extend((sheds && call.terms.is_refusable && call.terms.limit.is_some_and(has_no_time)).then_some(number));
-            let counts = |it: &Costs| call.limit(now).is_some() && call.used <= it.high && !matches!(new[2], Some((LATE, _)));
+            let counts = |it: &Costs| call.limit(now).is_some() && call.used <= it.high && !matches!(new[LINE], Some((LATE, _)));
             if let Some(costs) = costs.filter(counts) {
                 // The mean may be that of other calls than those in the queue.
                 let work = costs.mean.min(costs.last).saturating_sub(call.used);
@@ -175,19 +170,19 @@ impl Queue {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        let first = self.orders[Order::Line as usize].first();
+        let first = self.orders[LINE].first();
         match first.and_then(|((part, _), number)| Some((*part, &self.calls.get(number)?.0))) {
-            None => Standing::Safe,
-            Some((BEGUN, call)) if call.used < LEAD => Standing::Ending,
-            Some((LATE, _)) if self.orders[Order::Rotation as usize].is_empty() => Standing::Late,
-            // That leaves it a fifth of its time until it is late.
+            Some((BEGUN, _)) => Standing::Ending,
+            Some(_) if self.orders[URGENT..=ROTATION].iter().any(|order| !order.is_empty()) => Standing::Safe,
+            Some((LATE, _)) => Standing::Late,
+            // After three fifths of its time, it is late.
             Some((_, call)) if call.queued(self.next_review) > call.terms.limit.unwrap_or(PATIENCE) * 2 / 5 => Standing::Due,
-            Some(_) => Standing::AtRisk,
+            first => first.map_or(Standing::Safe, |_| Standing::AtRisk),
         }
     }
 
     fn is_overloaded(&self, now: Time) -> bool {
-        self.share.is_crowded || now < self.shedding_until
+        self.share.is_crowded || now < self.shedding_until.max(self.patience.1)
     }
 
     /// The time that a call has: until its deadline, or until clients give up.
@@ -204,28 +199,31 @@ impl Queue {
         if is_safe || call.used > self.allowance(call, costs) {
             return [urgent, place, None, None];
         }
-        let by_age = if now < self.newest_until && self.is_overloaded(now) { !number } else { number };
+        let is_overloaded = self.is_overloaded(now);
+        let by_age = if now < self.newest_until && is_overloaded { !number } else { number };
         let line = match call.limit(now) {
             _ if call.is_begun => (BEGUN, number),
             _ if self.is_late(call, costs, now) => (LATE, !number),
             Some(_) => (WITH_DEADLINE, by_age),
             None => (WITHOUT_DEADLINE, by_age),
         };
-        // A call whose wait has just ended may have got a lock, which only its next turn shows.
-        let may_be_cheap = call.has_waited || costs.is_none_or(|costs| costs.low <= self.cheap && call.used < costs.low * 2);
-        let is_spared = !self.is_overloaded(now) || may_be_cheap || call.limit(now).is_none();
-        [urgent, None, Some(line), if call.used.is_zero() { Some((0, !number)) } else { place }.filter(|_| is_spared)]
+        // A call whose wait has just ended may have got a lock, which only its next turn shows. A cheap one has a margin of 100 %.
+        let may_be_cheap = costs.is_none_or(|costs| costs.low <= self.cheap && call.used < costs.low * 2);
+        let first =
+            call.place.filter(|_| is_overloaded && (call.has_waited || call.limit(now).is_none())).map(|place| (0, place));
+        let spare = if call.used.is_zero() { Some((0, !number)) } else { place }.filter(|_| may_be_cheap || !is_overloaded);
+        [urgent, None, Some(line), first.or(spare)]
     }
 
-    /// After this much CPU time a call may be a loop, and rotates again. The line is then held up for a quarter of a short deadline,
-    /// or for twice as long as by a usual call. Without costs, only a call that runs to its end can tell what is usual.
+    /// After this much CPU time, a call may be a loop and rotates again: twice that of a long call, or a quarter of a short deadline,
+    /// which leaves the line time for others. On an unknown route, it may go on until its deadline.
     fn allowance(&self, call: &Call, costs: Option<Costs>) -> Duration {
         let (time, speed) = (call.terms.limit.unwrap_or(PATIENCE), self.share.speed);
         costs.map_or(time.mul_f64(speed), |costs| (time.min(PATIENCE).mul_f64(speed) / 4).max(costs.high * 2))
     }
 
-    /// Whether a call would probably fail, even if the line began with it now. Half as much again as a long call allows for the other
-    /// orders. Costs are those of survivors, so in overload no call may wait much longer than the half that puts it at risk.
+    /// Whether a call would probably fail, even if the line began with it now. It needs 1.5 times a long call, because other orders
+    /// take time too, but has a chance in the first quarter of its time. Without reliable costs, it is late soon after it is at risk.
     fn is_late(&self, call: &Call, costs: Option<Costs>, now: Time) -> bool {
         let (Some(time), speed @ f64::MIN_POSITIVE..) = (self.time(call, now), self.share.speed) else { return false };
         let need = |it: Costs| it.high.saturating_sub(call.used).div_f64(speed) * 3 / 2 + it.idle * call.idle.is_zero().into();

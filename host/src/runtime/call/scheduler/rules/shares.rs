@@ -8,13 +8,13 @@ use super::{SLICE, count};
 /// take over twice as long as alone, and all miss their deadlines together.
 const CROWD: f64 = 2.0;
 
-/// How far one of a crowd can get ahead in order to end a call. The others wait meanwhile, so this is a third of a short deadline.
-pub(super) const LEAD: Duration = Duration::from_secs(1);
+/// How far one of a crowd can get ahead in order to end a call. Others at risk wait meanwhile, so it is a third of a short deadline.
+const LEAD: Duration = Duration::from_secs(1);
 
 /// The state of a tenant's or a guest's calls. In a crowd, it counts before the time that each has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Standing {
-    /// All its calls rotate. It keeps its equal share.
+    /// It has calls that rotate or are urgent, and keeps its equal share for them.
     Safe,
     /// Its line has begun a call, whose work would be lost with equal shares.
     Ending,
@@ -56,8 +56,8 @@ impl Shares {
     /// The lowest rank is next. Of two that are ending a call, the one that is ahead goes on, or they would share again.
     pub(super) fn rank(&self, served: Duration, standing: impl FnOnce() -> Standing) -> (Standing, Duration) {
         match if self.is_crowded { standing() } else { Standing::AtRisk } {
-            Standing::Safe if served > self.level => (Standing::AtRisk, served),
-            Standing::Due if served > self.level + LEAD => (Standing::AtRisk, served),
+            Standing::Safe | Standing::Ending | Standing::Due if served > self.level + LEAD => (Standing::AtRisk, served),
+            Standing::Safe if served > self.level => (Standing::Due, served),
             Standing::Ending => (Standing::Ending, Duration::MAX.saturating_sub(served)),
             standing => (standing, served),
         }

@@ -257,6 +257,42 @@ fn response_that_outlives_its_limit_goes_on_during_overload() {
     assert_served(None, stream.times(1).chain(usual().load(5 * ALL, 1..LONG)), |job| job.is_stream);
 }
 
+/// Tenants that each ask for a tenth of a core, and together for far more than there is.
+fn crowd() -> impl Iterator<Item = Job> {
+    (1..=40).flat_map(|tenant| Job { tenant: tenant.into(), ..usual() }.load(10, tenant * 12..LONG))
+}
+
+#[test]
+fn tenant_with_several_overloaded_guests_gets_only_its_share_of_a_crowd() {
+    let greedy = (0..4).flat_map(|guest| Job { guest, cost: 90 + 7 * u32::from(guest > 1), ..usual() }.load(ALL, 0..LONG));
+    let outcomes = simulate(None, greedy.chain(crowd()));
+    let others: Vec<_> = outcomes.into_iter().filter(|it| it.job.tenant > 0).collect();
+    assert!(goodput(&others, ALL) >= 80, "{}", goodput(&others, ALL));
+}
+
+#[test]
+fn crowd_leaves_holders_and_cheap_routes_their_tenants_share() {
+    let holder = Job { at: 8_000, cost: 40, holds_lock: true, wait: Some((1, 2_000)), deadline: Some(3_500), ..usual() };
+    assert_served(None, crowd().chain([holder]), |job| job.holds_lock);
+    let cheap = Job { route: 1, cost: 1, patience: Some(500), ..usual() };
+    let own = usual().load(2, 0..LONG).chain((0..40).map(|number| Job { at: number * 500, ..cheap }));
+    assert_served(None, crowd().chain(own), |job| job.route == 1);
+}
+
+#[test]
+fn calls_that_are_tried_in_overload_hold_up_no_call_without_a_deadline() {
+    let flood = usual().load(10 * ALL, 0..LONG).flat_map(|job| [job, Job { cost: 1, ..job }]);
+    let untimed = Job { at: 6_000, deadline: None, patience: Some(4_000), ..usual() };
+    assert_served(None, flood.chain([untimed]), |job| job.deadline.is_none());
+}
+
+#[test]
+fn client_that_gives_up_causes_no_refusal() {
+    let (earlier, leaves) = (usual().load(ALL / 2, 0..2_000), Job { at: 3_000, patience: Some(100), ..usual() });
+    let burst = [leaves].into_iter().chain(Job { at: 3_000, ..usual() }.times(80)).chain(usual().load(ALL / 2, 3_110..4_000));
+    assert_served(None, earlier.chain(burst), |job| job.patience.is_none());
+}
+
 #[test]
 fn tenants_that_pause_for_their_quotas_are_no_crowd() {
     let mut rules = Rules::new(1);
