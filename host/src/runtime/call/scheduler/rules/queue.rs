@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Ten slices. Shorter waits say nothing on a busy machine. A call on an unknown route is assumed to need this long.
 const MOMENT: Duration = SLICE.saturating_mul(10);
 
-/// The time between two reviews, for each call. A review takes under 1 µs for each, so it costs under 1 % of a core.
+/// The time between two reviews, for each call. A hundred calls are reviewed at each tick, and a longer queue costs no more.
 const REVIEW: Duration = Duration::from_micros(100);
 
 /// The least share of an order. Overload may waste two such shares, and still serves 0.8 of the capacity.
@@ -138,12 +138,13 @@ impl Queue {
         refuses
     }
 
-    /// Judges all calls again, if that is due. In overload, refuses unstarted calls in the last moment or quarter of their time.
+    /// Judges all calls again, if that is due. A long queue refuses unstarted calls in the last moment or quarter of their time.
     pub(super) fn review(&mut self, share: Share, now: Time) -> Vec<u64> {
         if now < self.next_review {
             return Vec::new();
         }
-        let (mut calls, mut refused, sheds) = (std::mem::take(&mut self.calls), Vec::new(), self.is_overloaded(now));
+        let (is_overloaded, is_long) = (self.is_overloaded(now), count(self.calls.len()) > share.cores.ceil());
+        let (mut calls, mut refused) = (std::mem::take(&mut self.calls), Vec::new());
         let means = calls.values().filter_map(|(call, _)| Some(self.history.costs(call.terms.route)?.mean));
         (self.cheap, self.backlog) = (means.max().unwrap_or_default() / 4, Default::default());
         (self.share, self.stretch) = (share, count(calls.len()) / share.cores);
@@ -152,6 +153,7 @@ impl Queue {
             let (costs, new) = (self.history.costs(call.terms.route), self.keys(number, call, now));
             self.reorder(number, std::mem::replace(keys, new), new);
             let has_no_time = |limit: Duration| self.next_review + MOMENT.min(limit / 4) >= call.arrived + limit;
+            let sheds = is_overloaded || (is_long && costs.is_some());
             refused.extend((sheds && call.terms.is_refusable && call.terms.limit.is_some_and(has_no_time)).then_some(number));
             let counts = |it: &Costs| call.limit(now).is_some() && call.used <= it.high && !matches!(new[LINE], Some((LATE, _)));
             if let Some(costs) = costs.filter(counts) {

@@ -287,6 +287,12 @@ fn calls_that_are_tried_in_overload_hold_up_no_call_without_a_deadline() {
 }
 
 #[test]
+fn burst_with_one_deadline_has_its_unstarted_calls_refused() {
+    let outcomes = simulate(Some(5), Job { cost: 10, deadline: Some(4_000), ..usual() }.times(100));
+    assert!(percent(&outcomes, End::RefusedLater, |_| true) >= 50, "{outcomes:?}");
+}
+
+#[test]
 fn client_that_gives_up_causes_no_refusal() {
     let (earlier, leaves) = (usual().load(ALL / 2, 0..2_000), Job { at: 3_000, patience: Some(100), ..usual() });
     let burst = [leaves].into_iter().chain(Job { at: 3_000, ..usual() }.times(80)).chain(usual().load(ALL / 2, 3_110..4_000));
