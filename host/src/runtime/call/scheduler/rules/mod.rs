@@ -286,9 +286,7 @@ impl Rules {
     pub(super) fn forget(&mut self, guest: GuestId) {
         let guests = &mut self.tenants.entry(guest.tenant).or_default().guests;
         guests.remove(&guest);
-        if guests.is_empty() {
-            self.tenants.remove(&guest.tenant);
-        }
+        guests.is_empty().then(|| self.tenants.remove(&guest.tenant));
     }
 
     pub(super) fn needs_ticks(&self) -> bool {
@@ -334,10 +332,9 @@ impl Rules {
 
     fn release(&mut self, id: CallId) {
         self.turns.remove(&id);
-        if let Some(tenant) = self.tenants.get_mut(&id.guest.tenant) {
-            tenant.active.remove(&id);
-            tenant.resumed.remove(&id);
-        }
+        let Some(tenant) = self.tenants.get_mut(&id.guest.tenant) else { return };
+        tenant.active.remove(&id);
+        tenant.resumed.remove(&id);
     }
 }
 

@@ -147,7 +147,7 @@ impl Queue {
         let (mut calls, mut refused) = (std::mem::take(&mut self.calls), Vec::new());
         let means = calls.values().filter_map(|(call, _)| Some(self.history.costs(call.terms.route)?.mean));
         (self.cheap, self.backlog) = (means.max().unwrap_or_default() / 4, Default::default());
-        (self.share, self.stretch) = (share, count(calls.len()) / share.cores);
+        (self.share, self.stretch) = (share, count(calls.len().max(1)) / share.cores);
         self.next_review = now + REVIEW.mul_f64(count(calls.len()));
         for (&number, (call, keys)) in &mut calls {
             let (costs, new) = (self.history.costs(call.terms.route), self.keys(number, call, now));
@@ -172,8 +172,10 @@ impl Queue {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        let first = self.orders[LINE].first();
-        match first.and_then(|((part, _), number)| Some((*part, &self.calls.get(number)?.0))) {
+        let first = |order: usize| self.orders[order].first().and_then(|(key, number)| Some((key.0, &self.calls.get(number)?.0)));
+        let costs = first(ROTATION).and_then(|(_, call)| self.history.costs(call.terms.route).filter(|_| call.used < SLICE));
+        match first(LINE) {
+            _ if costs.is_some_and(|costs| costs.mean <= SLICE) => Standing::Cheap,
             Some((BEGUN, _)) => Standing::Ending,
             Some(_) if self.orders[URGENT..=ROTATION].iter().any(|order| !order.is_empty()) => Standing::Safe,
             Some((LATE, _)) => Standing::Late,

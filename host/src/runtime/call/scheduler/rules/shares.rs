@@ -14,6 +14,8 @@ const LEAD: Duration = Duration::from_secs(1);
 /// The state of a tenant's or a guest's calls. In a crowd, it counts before the time that each has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Standing {
+    /// Its next call in rotation needs one slice, which delays nobody.
+    Cheap,
     /// It has calls that rotate or are urgent, and keeps its equal share for them.
     Safe,
     /// Its line has begun a call, whose work would be lost with equal shares.
@@ -21,7 +23,6 @@ pub(super) enum Standing {
     /// The next call of its line cannot wait much longer.
     Due,
     AtRisk,
-    /// All its calls are late.
     Late,
 }
 
@@ -56,7 +57,7 @@ impl Shares {
     /// The lowest rank is next. Of two that are ending a call, the one that is ahead goes on, or they would share again.
     pub(super) fn rank(&self, served: Duration, standing: impl FnOnce() -> Standing) -> (Standing, Duration) {
         match if self.is_crowded { standing() } else { Standing::AtRisk } {
-            Standing::Safe | Standing::Ending | Standing::Due if served > self.level + LEAD => (Standing::AtRisk, served),
+            standing if standing < Standing::AtRisk && served > self.level + LEAD => (Standing::AtRisk, served),
             Standing::Safe if served > self.level => (Standing::Due, served),
             Standing::Ending => (Standing::Ending, Duration::MAX.saturating_sub(served)),
             standing => (standing, served),
@@ -76,7 +77,7 @@ impl Shares {
 
     /// Looks at all that compete for these cores.
     pub(super) fn review(&mut self, standings: impl Iterator<Item = Standing>, cores: f64) {
-        let (all, at_risk) = standings.fold((0.0, 0.0), |(all, some), it| (all + 1.0, some + f64::from(it != Standing::Safe)));
+        let (all, at_risk) = standings.fold((0.0, 0.0), |(all, some), it| (all + 1.0, some + f64::from(it > Standing::Safe)));
         (self.others, self.is_crowded) = (f64::max(all - 1.0, 0.0), at_risk > CROWD * cores.ceil());
     }
 }

@@ -78,6 +78,14 @@ fn mixed_work_is_no_worse_than_with_round_robin() {
 }
 
 #[test]
+fn overload_by_many_tenants_spares_the_cheap_route_of_one_of_them() {
+    let mut scene = Scene::new(1, None);
+    let mut jobs = scene.of_tenants(200, usual(), 3.0);
+    jobs.extend((2_000..DURATION).step_by(250).map(|at| Job { at, tenant: 7, route: 1, ..spared(1) }));
+    assert_keeps_goodput("200 tenants", scene, jobs, 95);
+}
+
+#[test]
 fn overload_serves_the_capacity_and_the_cheap_calls() {
     overload(0);
 }
@@ -116,6 +124,7 @@ mod further_seeds {
     #[ignore = "a named check"]
     fn overloads_by_many_tenants() {
         overload_tenants(0, 12, 400, 2.0);
+        overload_tenants(0, 200, 50, 6.0);
         for (seed, tenants) in (1..).zip([20, 50, 200]) {
             for (cost, load) in [(50, 1.3), (50, 2.0), (200, 1.3), (200, 2.0)] {
                 overload_tenants(seed, tenants, cost, load);
