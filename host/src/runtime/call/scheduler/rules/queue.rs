@@ -153,7 +153,7 @@ impl Queue {
             let (costs, new) = (self.history.costs(call.terms.route), self.keys(number, call, now));
             self.reorder(number, std::mem::replace(keys, new), new);
             let has_no_time = |limit: Duration| self.next_review + MOMENT.min(limit / 4) >= call.arrived + limit;
-            let sheds = is_overloaded || (is_long && costs.is_some());
+            let sheds = costs.is_some() && (is_overloaded || is_long);
             refused.extend((sheds && call.terms.is_refusable && call.terms.limit.is_some_and(has_no_time)).then_some(number));
             let counts = |it: &Costs| call.limit(now).is_some() && call.used <= it.high && !matches!(new[LINE], Some((LATE, _)));
             if let Some(costs) = costs.filter(counts) {
