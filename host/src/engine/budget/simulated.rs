@@ -29,7 +29,7 @@ fn read() -> Option<Reading> {
 }
 
 impl ProcessBudget {
-    /// The budget of this thread's simulation, under `ulimit -v` of so many GiB. A reading takes time, in which `other_threads` go on.
+    /// The budget of this thread's simulation, with `ulimit -v` given in GiB. A reading takes time, in which `other_threads` go on.
     pub(crate) fn simulated(gibibytes: u64, waiters_read: bool, other_threads: impl Fn() + 'static) -> &'static Self {
         SYSTEM.take();
         let mut budget = Self::new(read);

@@ -166,7 +166,7 @@ impl Rules {
         Self { threads, ..Self::default() }
     }
 
-    /// Whether so many tenants have deadlines at risk that the whole process is overloaded.
+    /// Whether the whole process is overloaded: the tenants with deadlines at risk are a crowd.
     pub(super) fn is_crowded(&self) -> bool {
         self.shares.is_crowded
     }
