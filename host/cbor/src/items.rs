@@ -54,7 +54,7 @@ impl<'a> Container<'a> {
 }
 
 /// `None` at the end of the bytes, or of their container.
-fn next_item<'a>(parts: &mut Parts<'a>) -> Option<&'a [u8]> {
+pub(super) fn next_item<'a>(parts: &mut Parts<'a>) -> Option<&'a [u8]> {
     // How many items are still due: here, and around each open container of unknown length.
     let (start, mut due, mut outer) = (parts.0, 1_usize, Vec::new());
     while due > 0 || !outer.is_empty() {

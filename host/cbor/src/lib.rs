@@ -11,6 +11,7 @@ use std::fmt::Display;
 
 mod address;
 mod decode;
+mod difference;
 mod encode;
 mod exact;
 mod forms;
@@ -19,6 +20,7 @@ mod merge;
 mod quoted_keys;
 
 pub use decode::decode;
+pub use difference::{Difference, DifferenceKind, difference, loss};
 pub use encode::Encoded;
 pub use exact::{plain_form, split_exact};
 pub use forms::{encode, encode_readable};

@@ -4,10 +4,10 @@ use super::write::{major, put_float, put_head, put_simple};
 use super::{Counts, Head, Reader, check_and_count};
 use crate::error::CborFault;
 
-/// The same value in the core deterministic encoding of RFC 8949, section 4.2.1: everything as short as it can be, lengths
 /// Converts a value to the core deterministic encoding of RFC 8949, section 4.2.1: everything is as short as possible, lengths are
 /// definite, and map keys are sorted by their bytes. Integers and floating-point numbers stay different. Tags are kept, except that a
 /// bignum which fits into an integer becomes one.
+///
 /// # Errors
 /// The problem with the bytes; [`CborFault::DuplicateKey`] for a map that has the same key twice.
 pub fn canonical(bytes: &[u8]) -> Result<Vec<u8>, CborFault> {

@@ -6,15 +6,17 @@
 
 mod canonical;
 mod check;
+mod difference;
 mod json;
 mod read;
 mod typed;
 mod values;
 mod write;
 
-pub use bellwether_cbor::{plain_form, special_items, split_exact};
+pub use bellwether_cbor::{Difference, DifferenceKind, plain_form, special_items, split_exact};
 pub use canonical::canonical;
 pub use check::check;
+pub use difference::difference;
 pub use json::{JsonFault, from_json, to_json};
 pub use typed::{from_slice, to_vec, unwrap_bytes, wrap_bytes};
 
