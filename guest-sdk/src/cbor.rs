@@ -47,7 +47,39 @@ fn decode_as<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<T> {
     if rest.is_empty() { Ok(value) } else { Err(fault(format!("{} more bytes follow the item", rest.len()))) }
 }
 
-/// [`decode`] for a [`Serializer`](crate::Serializer), which must not change a value. `T` is a type for any value, such as [`Value`].
+/// [`decode`] for a [`Serializer`](crate::Serializer) with a schema. It refuses a value of which `T` would lose or change a part.
+///
+/// `T` can add the defaults of its fields, reorder the items of a set, and read a whole number as a floating-point number.
+///
+/// ```
+/// use bellwether_guest::cbor;
+///
+/// #[derive(Debug, serde::Serialize, serde::Deserialize)]
+/// struct Order {
+///     id: u64,
+/// }
+///
+/// let value = cbor::encode(&std::collections::BTreeMap::from([("id", 1), ("count", 2)])).unwrap();
+/// assert!(cbor::decode_strict::<Order>(&value).unwrap_err().contains("`.count` is lost"));
+/// ```
+///
+/// # Errors
+/// The text for the serializer's caller. It names the path of the part.
+pub fn decode_strict<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    if let Some((what, _)) = codec::split_exact(bytes) {
+        return Err(cannot_keep(what));
+    }
+    let value = decode::<T>(bytes).map_err(|why| why.to_string())?;
+    match codec::loss(bytes, &encode(&value).map_err(|why| why.to_string())?) {
+        None => Ok(value),
+        Some(loss) => {
+            Err(format!("{loss} in the type {}: change the value or the serializer's type", std::any::type_name::<T>()))
+        }
+    }
+}
+
+/// [`decode`] for a [`Serializer`](crate::Serializer) without a schema. `T` is a type for any value, such as [`Value`]. A struct would drop
+/// the fields that it lacks: use [`decode_strict`] for that.
 ///
 /// It refuses the tags, bytes, NaN and infinities that `T` would lose. It also refuses an integer under -2^63, which other formats turn
 /// into bytes or a float, and the exact forms of Python and TypeScript.
@@ -55,12 +87,11 @@ fn decode_as<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<T> {
 /// # Errors
 /// The text for the serializer's caller. It names the item.
 pub fn decode_lossless<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    let refusal = |item| format!("this serializer cannot keep the {item}: store plain data, or choose the serializer `cbor`");
     if let Some((what, _)) = codec::split_exact(bytes) {
-        return Err(refusal(what));
+        return Err(cannot_keep(what));
     }
     if codec::restore_tags(bytes.to_vec()) != bytes {
-        return Err(refusal("map with the key `@@TAGGED@@`"));
+        return Err(cannot_keep("map with the key `@@TAGGED@@`"));
     }
     let (value, mut lost) = (decode::<T>(bytes), BTreeMap::<_, isize>::new());
     codec::special_items(bytes).for_each(|item| *lost.entry(item).or_default() += 1);
@@ -68,10 +99,14 @@ pub fn decode_lossless<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<
         let kept = value.as_ref().ok().and_then(|value| encode_as_is(value).ok()).unwrap_or_default();
         codec::special_items(&kept).filter(|item| *item != codec::BELOW_I64).for_each(|item| *lost.entry(item).or_default() -= 1);
         if let Some(item) = codec::special_items(bytes).find(|item| lost.get(item) > Some(&0)) {
-            return Err(refusal(item));
+            return Err(cannot_keep(item));
         }
     }
     value.map_err(|why| format!("{why}: store plain data, or choose the serializer `cbor`"))
+}
+
+fn cannot_keep(item: &str) -> String {
+    format!("this serializer cannot keep the {item}: store plain data, or choose the serializer `cbor`")
 }
 
 fn encode_error<T: ?Sized>(why: impl std::fmt::Display) -> Error {
@@ -138,6 +173,45 @@ mod tests {
             bellwether::cbor::from_slice::<Event>(&ValueFormat { is_json: false }.encode(&value).unwrap()).unwrap(),
             value
         );
+    }
+
+    #[derive(Debug, Serialize, serde::Deserialize)]
+    struct Order {
+        id: u64,
+        price: f64,
+        weight: Option<f32>,
+        #[serde(default)]
+        labels: std::collections::HashSet<String>,
+        #[serde(default)]
+        parts: Vec<Order>,
+    }
+
+    fn strict(json: &str) -> std::result::Result<Order, String> {
+        decode_strict(&bellwether::cbor::from_json(json.as_bytes()).unwrap())
+    }
+
+    #[test]
+    fn strict_decoding_accepts_defaults_sets_and_whole_numbers() {
+        let labels = r#""labels": ["j", "i", "h", "g", "f", "e", "d", "c", "b", "a"]"#;
+        let order = strict(&format!(r#"{{"price": 2, "id": 1, "parts": [{{"id": 2, "price": -0.1, {labels}}}]}}"#)).unwrap();
+        assert_eq!((order.id, order.parts[0].labels.len()), (1, 10));
+        assert!(decode_strict::<Order>(&encode(&order).unwrap()).is_ok());
+    }
+
+    #[test]
+    fn strict_decoding_names_what_a_type_would_lose() {
+        for (fields, expected) in [
+            (r#""price": 1, "paid": true"#, "`.paid` is lost"),
+            (r#""price": 1, "paid": null"#, "`.paid` is lost"),
+            (r#""price": 1, "parts": [{"id": 2, "price": 1}, {"id": 3, "price": 1, "paid": true}]"#, "`.parts[1].paid` is lost"),
+            (r#""price": 1, "labels": ["a", "a"]"#, "`.labels[1]` is lost"),
+            (r#""price": 1, "weight": 0.1"#, "`.weight` is changed"),
+            (r#""weight": 1"#, "missing field `price`"),
+        ] {
+            let why = strict(&format!(r#"{{"id": 1, {fields}}}"#)).unwrap_err();
+            assert!(why.contains(expected) && why.contains("Order"), "{why}");
+        }
+        assert!(strict(r#"{"id": 1, "price": 9007199254740993}"#).is_err(), "no `f64` has this number");
     }
 
     #[test]

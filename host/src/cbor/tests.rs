@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::error::{CborFault, Invalid};
 
+mod differences;
 mod items;
 mod shapes;
 
