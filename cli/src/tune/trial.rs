@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bellwether::Error;
 use bellwether::cache::{Cache, CacheSettings, Caches, EnvelopeChoice, ForeignLayout};
-use bellwether::cbor::canonical;
+use bellwether::cbor::difference;
 use bellwether::error::StageKind;
 use bellwether::stage::Stages;
 use bellwether::store::Store;
@@ -138,7 +138,8 @@ async fn write_and_read(writer: &Cache, reader: &Cache, entry: &Entry) -> anyhow
     let written = Instant::now();
     let value = reader.get_cbor(KEY, None).await?.unwrap_or_default();
     let times = (written - began, written.elapsed());
-    let is_same = value == entry.value || canonical(&value).ok().is_some_and(|read| canonical(&entry.value) == Ok(read));
-    anyhow::ensure!(is_same, "it changes the value of {:?}", entry.found.key);
+    if let Some(found) = difference(&entry.value, &value) {
+        anyhow::bail!("it changes the value of {:?}: {found}", entry.found.key);
+    }
     Ok(times)
 }
