@@ -59,7 +59,8 @@ pub(crate) async fn bench(settings: &Settings, options: &Options) -> Result<u8, 
         own_files::check(file, b"", Replace::Recognised(&is_drawing)).map_err(|why| not_drawn(&why))?;
     }
     let limits = StageLimits { deadline: DEADLINE, ..StageLimits::default() };
-    let (component, ..) = load_stage(settings, &options.file, &fetched, &options.input, limits).await?;
+    let stage_settings = options.input.settings_of(&options.file)?;
+    let (component, ..) = load_stage(settings, &options.file, &fetched, stage_settings, limits).await?;
     let mut times: Vec<CallTime> = Vec::new();
     let values = match options.input.values.as_slice() {
         [] => SIZES.map(document).to_vec(),

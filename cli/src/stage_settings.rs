@@ -27,12 +27,28 @@ pub(crate) struct Setting<'a> {
 }
 
 impl SettingOptions {
+    /// Each option is `NAME=TEXT` or `NAME=FILE`.
+    pub(crate) fn new(texts: Vec<String>, files: Vec<String>) -> Self {
+        Self { texts, files }
+    }
+
     /// The settings of each of these components, in their order.
     ///
     /// # Errors
     /// For an option that belongs to none of them, and a file that cannot be read. No message contains a value.
     pub(crate) fn of(&self, components: &[&str]) -> Result<Vec<StageSettings>, Failure> {
-        let mut all = vec![StageSettings::default(); components.len()];
+        self.added_to(vec![StageSettings::default(); components.len()], components)
+    }
+
+    /// These settings of the only component, in addition to `others` or in their place.
+    ///
+    /// # Errors
+    /// As [`SettingOptions::of`].
+    pub(crate) fn over(&self, others: StageSettings, component: &str) -> Result<StageSettings, Failure> {
+        Ok(self.added_to(vec![others], &[component])?.pop().unwrap_or_default())
+    }
+
+    fn added_to(&self, mut all: Vec<StageSettings>, components: &[&str]) -> Result<Vec<StageSettings>, Failure> {
         for (at, Setting { name, value, is_file }) in self.with_owners(components)? {
             let settings = std::mem::take(&mut all[at]);
             all[at] = if is_file {
@@ -66,7 +82,7 @@ impl SettingOptions {
     /// # Errors
     /// As [`SettingOptions::of`].
     pub(crate) fn of_only(&self, component: &str) -> Result<StageSettings, Failure> {
-        Ok(self.of(&[component])?.pop().unwrap_or_default())
+        self.over(StageSettings::default(), component)
     }
 }
 

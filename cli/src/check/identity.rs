@@ -9,7 +9,7 @@ use super::report::Report;
 use crate::value::{diagnostic, to_cbor};
 
 /// Keys that names can confuse.
-const KEYS: [&str; 22] = [
+pub(super) const KEYS: [&str; 22] = [
     "", "a", "b", "A", "aa", "a:b", "a/b", "a b", "a%20b", "a-b", "a_b", "a.b", "ab", "é", "e\u{301}", "e", "{a}", "*", "a\n",
     " a", "0", "00",
 ];

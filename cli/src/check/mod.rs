@@ -6,7 +6,9 @@ use std::time::Duration;
 use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind, FetchedComponent};
 use clap::Args;
 
+use self::against::OldBuild;
 use self::report::Report;
+use self::serializer::Schema;
 use crate::failure::{Failure, status};
 use crate::output;
 use crate::rights::Rights;
@@ -15,6 +17,7 @@ use crate::world::WorldOptions;
 
 pub(crate) use self::stage::{StageInput, load as load_stage};
 
+mod against;
 mod compressor;
 mod guest;
 mod identity;
@@ -28,6 +31,9 @@ mod world;
 ///
 /// Stages are called with many inputs: a serializer has to return every value unchanged, a compressor has to restore its input and to refuse
 /// what is damaged, and an identity has to give different entries different names. The smallest input that shows a fault is printed.
+///
+/// With --against, a stage is compared with an older build. The report says whether each reads what the other wrote, and so whether they may
+/// share a `format`.
 ///
 /// Guests and HTTP handlers run with a store in memory that is unavailable, answers late, or loses locks. A guest has to handle
 /// the errors that it gets: it may end with one, but not trap. Each run gets the standard input of this program.
@@ -49,17 +55,18 @@ pub(crate) struct Options {
     #[arg(long)]
     json: bool,
 
-    /// Lets a serializer refuse values and add fields to maps, as a format with a schema has to. It must not change anything else, or
-    /// refuse a --value.
-    #[arg(long)]
-    may_refuse: bool,
-
     /// How long one call may take. By default, a stage has 1s and a guest 10s. Give more to a debug build, or on a busy machine.
     #[arg(long, value_name = "TIME", value_parser = crate::time::parse, allow_hyphen_values = true)]
     deadline: Option<Duration>,
 
     #[command(flatten)]
     input: StageInput,
+
+    #[command(flatten)]
+    schema: Schema,
+
+    #[command(flatten)]
+    old: OldBuild,
 
     #[command(flatten)]
     world: WorldOptions,
@@ -84,6 +91,7 @@ const EXAMPLES: &str = "\
 Examples:
   bellwether check msgpack.wasm
   bellwether check zstd.wasm --setting-file dictionary=pages.dict
+  bellwether check orders.wasm --may-refuse --value '{\"id\": 1}' --against orders-1.wasm
   bellwether check app.wasm -- report.json     a guest with arguments
   bellwether check rule.wasm --world shop.wit
   bellwether check lz4.wasm --json | jq .problems";
@@ -96,6 +104,11 @@ pub(crate) async fn check(settings: &Settings, options: &Options) -> Result<u8, 
     // A platform can give imports to a program or a handler too.
     if let Some(why) = settings.refusal(&info).filter(|_| platform.is_none() || info.kind() == ComponentKind::CoreModule) {
         return Err(Failure::new(status::UNUSABLE, format!("{}: it {why}", options.file.display())));
+    }
+    if options.old.file.is_some() && (info.kind() != ComponentKind::Stage || platform.is_some()) {
+        return Err(Failure::usage(
+            "--against compares two builds of a stage: leave it out for other components, and with --world",
+        ));
     }
     let mut report = Report::of(&options.file, fetched.bytes().len() as u64, &info);
     if let Some((platform, _)) = &platform {

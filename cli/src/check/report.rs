@@ -33,7 +33,18 @@ pub(super) struct Report {
     pub(super) calls: Vec<CallTime>,
     /// What is no fault, but matters for some uses: a title and a text.
     pub(super) remarks: Vec<(&'static str, String)>,
+    pub(super) comparison: Option<Comparison>,
     problems: Vec<Problem>,
+    /// What the author can do about the problems.
+    advice: Vec<String>,
+}
+
+/// How a stage works together with an older build. `None`: no value could be tried.
+#[derive(Clone, Copy)]
+pub(super) struct Comparison {
+    pub(super) new_reads_old: Option<bool>,
+    pub(super) old_reads_new: Option<bool>,
+    pub(super) may_share_format: bool,
 }
 
 /// Something that is wrong.
@@ -63,7 +74,9 @@ impl Report {
             tried: 0,
             calls: Vec::new(),
             remarks: Vec::new(),
+            comparison: None,
             problems: Vec::new(),
+            advice: Vec::new(),
         }
     }
 
@@ -81,8 +94,16 @@ impl Report {
         self.problems.push(Problem { what, input: in_world, result: in_plugin, labels: ["world", "plugin"] });
     }
 
+    /// Adds a remedy, once.
+    pub(super) fn advise(&mut self, advice: impl Into<String>) {
+        let advice = advice.into();
+        if !self.advice.contains(&advice) {
+            self.advice.push(advice);
+        }
+    }
+
     pub(super) fn is_good(&self) -> bool {
-        self.problems.is_empty()
+        self.problems.is_empty() && self.comparison.is_none_or(|comparison| comparison.may_share_format)
     }
 
     pub(super) fn print(&self, json: bool) -> Result<(), Failure> {
@@ -107,7 +128,7 @@ impl Report {
                 |label: &str, text: &str| format!("  {label:width$}  {}", text.replace('\n', &format!("\n    {:width$}", "")));
             output::line(&format!("\nIt {what}:\n{}\n{}", row(first, input), row(second, result)))?;
         }
-        Ok(())
+        self.advice.iter().try_for_each(|advice| output::line(&format!("\n{advice}")))
     }
 
     fn to_json(&self) -> serde_json::Value {
@@ -125,6 +146,12 @@ impl Report {
             "tried": self.tried,
             "remarks": self.remarks.iter().map(|(what, text)| json!({ "what": what, "text": text })).collect::<Vec<_>>(),
             "problems": self.problems.iter().map(problem).collect::<Vec<_>>(),
+            "advice": self.advice,
+            "against": self.comparison.map(|Comparison { new_reads_old, old_reads_new, may_share_format }| json!({
+                "new_reads_old": new_reads_old,
+                "old_reads_new": old_reads_new,
+                "may_share_format": may_share_format,
+            })),
         })
     }
 }

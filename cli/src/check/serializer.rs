@@ -2,124 +2,175 @@
 
 use std::collections::BTreeSet;
 
-use bellwether::cbor::{canonical, special_items};
+use bellwether::cbor::{DifferenceKind, canonical, difference, special_items};
 use bellwether::error::StageFault;
 use bellwether::stage::Serializer;
 use bytes::Bytes;
 use ciborium::Value;
+use clap::Args;
 
 use super::report::Report;
-use super::values::{Random, at_the_limits, smaller, type_of, vectors};
-use crate::value::{diagnostic, from_cbor, of_entry, to_cbor};
-
-/// How many random values are tried.
-const RANDOM: usize = 300;
+use super::values::{encoded, generated, shown, smaller, type_of, vectors, with_extra_field};
+use crate::value::{diagnostic, from_cbor};
 
 /// How many smaller values are tried to find the smallest one with a fault.
 const STEPS: usize = 300;
 
+/// What a serializer with a schema may do to values that do not fit.
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct Schema {
+    /// Lets a serializer refuse values and add fields to maps, as a format with a schema has to. It must not change anything else, or
+    /// refuse a --value. Each --value is also tried with an extra field, which the serializer has to keep or refuse.
+    #[arg(long, help_heading = "Stages")]
+    may_refuse: bool,
+
+    /// Lets a serializer drop the fields that its schema lacks. It has to keep those of a --value.
+    #[arg(long, help_heading = "Stages")]
+    may_drop: bool,
+}
+
 /// What a serializer did to a value.
 struct Fault {
-    what: &'static str,
+    kind: FaultKind,
     result: String,
 }
 
-const REFUSES: &str = "refuses a value";
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum FaultKind {
+    Refuses,
+    FailsToWrite,
+    FailsToRead,
+    ReturnsNoCbor,
+    Differs(DifferenceKind),
+}
+
+const ADDS: FaultKind = FaultKind::Differs(DifferenceKind::Added);
+const LOSES: FaultKind = FaultKind::Differs(DifferenceKind::Lost);
+
+impl Fault {
+    fn report(self, input: String, report: &mut Report) {
+        let what = match self.kind {
+            FaultKind::Refuses => "refuses a value",
+            FaultKind::FailsToWrite => "fails to write a value",
+            FaultKind::FailsToRead => "cannot read what it wrote",
+            FaultKind::ReturnsNoCbor => "returns what is not CBOR",
+            FaultKind::Differs(_) => "changes a value",
+        };
+        report.problem(what, input, self.result);
+    }
+}
+
+impl Schema {
+    /// Whether a serializer may do that to a value that its author has not chosen.
+    fn allows(self, kind: FaultKind) -> bool {
+        match kind {
+            FaultKind::Refuses | ADDS => self.may_refuse,
+            LOSES => self.may_drop,
+            _ => false,
+        }
+    }
+}
+
+const HAS_SCHEMA: &str = "If the serializer has a schema, give --may-refuse, and values that fit with --value. It may then refuse other \
+                          values, and add the defaults of its fields.";
+const DROPS: &str = "A serializer has to refuse a value with a field that it cannot keep. In Rust, `cbor::decode_strict` does that. If \
+                     the serializer drops such fields on purpose, give --may-drop.";
 
 /// `given` are values that it must not refuse.
-pub(super) async fn check(stage: &dyn Serializer, given: &[Value], may_refuse: bool, report: &mut Report) {
+pub(super) async fn check(stage: &dyn Serializer, given: &[Value], schema: Schema, report: &mut Report) {
     for value in given {
-        report.tried += 1;
-        if let Some(fault) = fault(stage, value, may_refuse).await {
-            report.problem(fault.what, diagnostic(value), fault.result);
-        }
+        check_given(stage, value, schema, report).await;
     }
-    let mut random = Random(0);
-    let mut seen = BTreeSet::new();
-    let values = at_the_limits().into_iter().chain((0..RANDOM).map(|_| random.value(4)));
-    for value in values {
+    let (mut seen, mut accepted) = (BTreeSet::new(), 0);
+    for value in generated() {
         report.tried += 1;
-        let Some(fault) = fault(stage, &value, may_refuse).await else { continue };
-        let (value, fault) = smallest(stage, value, fault, may_refuse).await;
+        let fault = fault(stage, &value).await;
+        accepted += usize::from(fault.as_ref().is_none_or(|fault| fault.kind != FaultKind::Refuses));
+        let Some(fault) = fault.filter(|fault| !schema.allows(fault.kind)) else { continue };
+        let (value, fault) = smallest(stage, value, fault).await;
+        match fault.kind {
+            FaultKind::Refuses | ADDS => report.advise(HAS_SCHEMA),
+            LOSES => report.advise(DROPS),
+            _ => {}
+        }
         // One example for each type is enough.
-        if !(may_refuse && fault.what == REFUSES) && seen.insert((fault.what, type_of(&value))) {
-            report.problem(fault.what, format!("{}: {}", type_of(&value), diagnostic(&value)), fault.result);
+        if seen.insert((fault.kind, type_of(&value))) {
+            fault.report(format!("{}: {}", type_of(&value), diagnostic(&value)), report);
         }
     }
-    check_vectors(stage, may_refuse, report).await;
+    if accepted == 0 && given.is_empty() {
+        report.remarks.push(("warning", "it has refused every value, so little was tested: give one with --value".to_owned()));
+    }
+    check_vectors(stage, schema, report).await;
     remembers(stage, report).await;
 }
 
+/// The value has to come back whole. With an extra field, it can also be refused.
+async fn check_given(stage: &dyn Serializer, value: &Value, schema: Schema, report: &mut Report) {
+    report.tried += 1;
+    if let Some(fault) = fault(stage, value).await.filter(|fault| !(fault.kind == ADDS && schema.may_refuse)) {
+        if fault.kind == ADDS {
+            report.advise(HAS_SCHEMA);
+        }
+        return fault.report(diagnostic(value), report);
+    }
+    for value in with_extra_field(value) {
+        report.tried += 1;
+        match fault(stage, &value).await {
+            Some(fault) if fault.kind == FaultKind::Refuses || schema.allows(fault.kind) => {}
+            Some(Fault { kind: LOSES, result }) => {
+                report.problem("drops an extra field without an error", diagnostic(&value), result);
+                report.advise(DROPS);
+            }
+            Some(fault) => fault.report(diagnostic(&value), report),
+            None => {}
+        }
+    }
+}
+
 /// A serializer can refuse a date or a set, but must not change one. Each is also tried as a field, where most of them are.
-async fn check_vectors(stage: &dyn Serializer, may_add: bool, report: &mut Report) {
+async fn check_vectors(stage: &dyn Serializer, schema: Schema, report: &mut Report) {
     let mut seen = BTreeSet::new();
     for (name, alone) in vectors() {
         let in_field = from_cbor(&alone).is_ok().then(|| [b"\xa1\x61a", &alone[..]].concat().into());
         for cbor in std::iter::once(alone).chain(in_field) {
             report.tried += 1;
-            if let Some(fault) = fault_of(stage, cbor.clone(), may_add).await
-                && fault.what != REFUSES
-                && seen.insert((fault.what, special_items(&cbor).next()))
+            if let Some(fault) = fault_of(stage, cbor.clone()).await
+                && fault.kind != FaultKind::Refuses
+                && !schema.allows(fault.kind)
+                && seen.insert((fault.kind, special_items(&cbor).next()))
             {
-                let shown = of_entry(&cbor).map_or_else(|_| hex(&cbor), |value| diagnostic(&value));
-                report.problem(fault.what, format!("{name}: {shown}"), fault.result);
+                fault.report(format!("{name}: {}", shown(&cbor)), report);
             }
         }
     }
 }
 
-async fn fault(stage: &dyn Serializer, value: &Value, may_add: bool) -> Option<Fault> {
-    fault_of(stage, encoded(value)?, may_add).await
+async fn fault(stage: &dyn Serializer, value: &Value) -> Option<Fault> {
+    fault_of(stage, encoded(value)?).await
 }
 
-/// `cbor` is canonical.
-async fn fault_of(stage: &dyn Serializer, cbor: Bytes, may_add: bool) -> Option<Fault> {
-    let fault = |what, why: &StageFault| Some(Fault { what, result: why.to_string() });
+async fn fault_of(stage: &dyn Serializer, cbor: Bytes) -> Option<Fault> {
+    let fault = |kind, why: &StageFault| Some(Fault { kind, result: why.to_string() });
     let bytes = match stage.serialize(cbor.clone()).await {
         Ok(bytes) => bytes,
-        Err(why @ StageFault::Refused(_)) => return fault(REFUSES, &why),
-        Err(why) => return fault("fails to write a value", &why),
+        Err(why @ StageFault::Refused(_)) => return fault(FaultKind::Refuses, &why),
+        Err(why) => return fault(FaultKind::FailsToWrite, &why),
     };
-    let read = match stage.deserialize(bytes).await {
-        Ok(read) => read,
-        Err(why) => return fault("cannot read what it wrote", &why),
+    let read = match stage.deserialize(bytes).await.map(|read| canonical(&read)) {
+        Ok(Ok(read)) => read,
+        Ok(Err(why)) => return Some(Fault { kind: FaultKind::ReturnsNoCbor, result: why.to_string() }),
+        Err(why) => return fault(FaultKind::FailsToRead, &why),
     };
-    match canonical(&read) {
-        Err(why) => Some(Fault { what: "returns what is not CBOR", result: why.to_string() }),
-        Ok(same) if *same == *cbor => None,
-        Ok(other)
-            if may_add
-                && from_cbor(&cbor).is_ok_and(|value| from_cbor(&other).is_ok_and(|other| only_adds_fields(&value, &other))) =>
-        {
-            None
-        }
-        Ok(other) => {
-            let result = from_cbor(&other).map_or_else(|why| why, |other| diagnostic(&other));
-            Some(Fault { what: "changes a value", result })
-        }
-    }
-}
-
-/// Whether `read` is `written`, except for further fields in its maps.
-fn only_adds_fields(written: &Value, read: &Value) -> bool {
-    match (written, read) {
-        (Value::Map(written), Value::Map(read)) => {
-            written.iter().all(|(name, field)| read.iter().any(|(other, read)| other == name && only_adds_fields(field, read)))
-        }
-        (Value::Array(written), Value::Array(read)) => {
-            written.len() == read.len() && written.iter().zip(read).all(|(item, read)| only_adds_fields(item, read))
-        }
-        _ => encoded(written) == encoded(read),
-    }
-}
-
-/// The canonical form of a value, as caches pass it to serializers.
-fn encoded(value: &Value) -> Option<Bytes> {
-    canonical(&to_cbor(value).ok()?).ok().map(|cbor| Bytes::copy_from_slice(&cbor))
+    let found = difference(&cbor, &read)?;
+    let read = from_cbor(&read).map_or_else(|why| why, |read| diagnostic(&read));
+    // The path comes first, because the report cuts a long value off.
+    let result = if found.path.is_empty() { read } else { format!("{found}: {read}") };
+    Some(Fault { kind: FaultKind::Differs(found.kind), result })
 }
 
 /// Looks for a part of the value that has the same fault.
-async fn smallest(stage: &dyn Serializer, mut value: Value, mut found: Fault, may_add: bool) -> (Value, Fault) {
+async fn smallest(stage: &dyn Serializer, mut value: Value, mut found: Fault) -> (Value, Fault) {
     let mut steps = 0;
     'smaller: loop {
         for part in smaller(&value) {
@@ -127,7 +178,7 @@ async fn smallest(stage: &dyn Serializer, mut value: Value, mut found: Fault, ma
             if steps > STEPS {
                 return (value, found);
             }
-            if let Some(same) = fault(stage, &part, may_add).await.filter(|other| other.what == found.what) {
+            if let Some(same) = fault(stage, &part).await.filter(|other| other.kind == found.kind) {
                 (value, found) = (part, same);
                 continue 'smaller;
             }

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use bellwether::runtime::FetchedComponent;
+use bellwether::runtime::{ComponentInfo, ComponentKind, FetchedComponent, StageSettings};
 use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions, StageLimits};
 use ciborium::Value;
 use clap::Args;
 
 use super::report::Report;
-use super::{Options, compressor, identity, serializer};
+use super::{Options, against, compressor, identity, serializer};
 use crate::failure::Failure;
 use crate::settings::Settings;
 use crate::stage_settings::SettingOptions;
@@ -26,6 +26,12 @@ pub(crate) struct StageInput {
     pub(crate) values: Vec<Value>,
 }
 
+impl StageInput {
+    pub(crate) fn settings_of(&self, file: &Path) -> Result<StageSettings, Failure> {
+        self.settings.of_only(&stages::name_of(file))
+    }
+}
+
 fn json(text: &str) -> Result<Value, String> {
     value::from_json(text.into())
 }
@@ -38,10 +44,15 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     let mut limits = StageLimits::default();
     limits.deadline = options.deadline.unwrap_or(limits.deadline);
-    let (component, fresh, load) = load(settings, &options.file, fetched, &options.input, limits).await?;
+    let own = options.input.settings_of(&options.file)?;
+    let (component, fresh, load) = load(settings, &options.file, fetched, own.clone(), limits.clone()).await?;
     report.load = Some(load);
+    if let Some(file) = &options.old.file {
+        let (old, old_settings) = load_old(settings, options, file, &own, limits).await?;
+        against::compare(&component, &old, own.has_same_bytes(&old_settings), &options.input.values, report).await;
+    }
     if let Some(stage) = component.serializer() {
-        serializer::check(stage.as_ref(), &options.input.values, options.may_refuse, report).await;
+        serializer::check(stage.as_ref(), &options.input.values, options.schema, report).await;
     }
     if let Some(stage) = component.compressor() {
         compressor::check(stage.as_ref(), report).await;
@@ -60,21 +71,40 @@ pub(super) async fn check(
     Ok(())
 }
 
+/// Loads the build of `--against`, and returns it with its settings.
+async fn load_old(
+    settings: &Settings,
+    options: &Options,
+    file: &Path,
+    of_new: &StageSettings,
+    limits: StageLimits,
+) -> Result<(StageComponent, StageSettings), Failure> {
+    let fetched = settings.fetch(file, None).await?;
+    let info = ComponentInfo::read(fetched.clone())?;
+    if info.kind() != ComponentKind::Stage {
+        return Err(Failure::usage(format!("{} is no stage: give --against an older build of the stage", file.display())));
+    }
+    // The new build can be the first one that takes settings.
+    let takes_settings = info.exports().any(|name| name.starts_with("bellwether:core/settings"));
+    let inherited = if takes_settings { of_new.clone() } else { StageSettings::default() };
+    let own = options.old.settings().over(inherited, &stages::name_of(file))?;
+    Ok((load(settings, file, &fetched, own.clone(), limits).await?.0, own))
+}
+
 /// Loads the stage twice, so that the second one has seen none of the calls of the first. The time is that with the code in the cache.
 pub(crate) async fn load(
     settings: &Settings,
     file: &Path,
     fetched: &FetchedComponent,
-    input: &StageInput,
+    stage_settings: StageSettings,
     limits: StageLimits,
 ) -> Result<(StageComponent, StageComponent, Duration), Failure> {
-    let (wasm, compile_limits) = (fetched.bytes().clone(), settings.limits_for_trials());
-    let (name, settings) = (file.display().to_string(), input.settings.of_only(&stages::name_of(file))?);
+    let (name, wasm, compile_limits) = (file.display().to_string(), fetched.bytes().clone(), settings.limits_for_trials());
     let loading = tokio::task::spawn_blocking(move || {
         let engine = StageEngine::new(&StageEngineOptions::default())?.with_compile_limits(compile_limits);
-        let component = engine.load_with_settings(&name, &wasm, limits.clone(), &settings)?;
+        let component = engine.load_with_settings(&name, &wasm, limits.clone(), &stage_settings)?;
         let began = Instant::now();
-        let fresh = engine.load_with_settings(&name, &wasm, limits, &settings)?;
+        let fresh = engine.load_with_settings(&name, &wasm, limits, &stage_settings)?;
         Ok::<_, bellwether::Error>((component, fresh, began.elapsed()))
     });
     Ok(loading.await.map_err(|why| Failure::system("cannot load the component", &why))??)

@@ -1,13 +1,16 @@
 //! Inputs for stages: those at the limits of formats, and random ones, which are the same in every run.
 
+use bellwether::cbor::canonical;
 use bytes::Bytes;
 use ciborium::Value;
 
+use crate::value::{diagnostic, of_entry, to_cbor};
+
 /// A small generator of random numbers (`SplitMix64`).
-pub(super) struct Random(pub(super) u64);
+struct Random(u64);
 
 impl Random {
-    pub(super) fn next(&mut self) -> u64 {
+    fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -19,12 +22,12 @@ impl Random {
         usize::try_from(self.next() % end).unwrap_or_default()
     }
 
-    pub(super) fn bytes(&mut self, length: usize) -> Vec<u8> {
+    fn bytes(&mut self, length: usize) -> Vec<u8> {
         (0..length.div_ceil(8)).flat_map(|_| self.next().to_le_bytes()).take(length).collect()
     }
 
     /// A value whose parts are nested at most this deep.
-    pub(super) fn value(&mut self, depth: u32) -> Value {
+    fn value(&mut self, depth: u32) -> Value {
         let kinds = if depth == 0 { 6 } else { 8 };
         match self.below(kinds) {
             0 => Value::Null,
@@ -63,8 +66,53 @@ pub(super) fn vectors() -> Vec<(String, Bytes)> {
     rows.iter().filter_map(row).collect()
 }
 
+/// The canonical form of a value, as caches pass it to serializers.
+pub(super) fn encoded(value: &Value) -> Option<Bytes> {
+    canonical(&to_cbor(value).ok()?).ok().map(Bytes::from)
+}
+
+/// An encoded value for a report.
+pub(super) fn shown(cbor: &[u8]) -> String {
+    diagnostic(&of_entry(cbor).unwrap_or_else(|_| Value::Bytes(cbor.to_vec())))
+}
+
+/// The values at the limits, and then random ones.
+pub(super) fn generated() -> impl Iterator<Item = Value> {
+    const RANDOM: usize = 300;
+    let mut random = Random(0);
+    at_the_limits().into_iter().chain((0..RANDOM).map(move |_| random.value(4)))
+}
+
+/// Copies of a value, in each of which one map has a field that no schema knows. The first item of a list that has a map stands for the list.
+pub(super) fn with_extra_field(value: &Value) -> Vec<Value> {
+    /// Each copy has the size of the whole value.
+    const MOST: usize = 64;
+    match value {
+        Value::Map(fields) => {
+            let extra = ("field_unknown_to_the_schema".into(), "text".into());
+            let here = fields.iter().cloned().chain([extra]).collect();
+            let below = fields.iter().enumerate().flat_map(|(at, (name, field))| {
+                with_extra_field(field).into_iter().map(move |field| replaced(fields, at, (name.clone(), field)))
+            });
+            std::iter::once(here).chain(below).take(MOST).map(Value::Map).collect()
+        }
+        Value::Array(items) => {
+            let first = items.iter().map(with_extra_field).enumerate().find(|(_, copies)| !copies.is_empty());
+            let (at, copies) = first.unwrap_or_default();
+            copies.into_iter().map(|item| Value::Array(replaced(items, at, item))).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn replaced<T: Clone>(parts: &[T], at: usize, part: T) -> Vec<T> {
+    let mut parts = parts.to_vec();
+    parts[at] = part;
+    parts
+}
+
 /// The values that formats get wrong.
-pub(super) fn at_the_limits() -> Vec<Value> {
+fn at_the_limits() -> Vec<Value> {
     let text = |text: &str| Value::Text(text.to_owned());
     let nested = |depth: usize| (0..depth).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
     let mut values = vec![Value::Null, Value::Bool(true), Value::Bool(false)];

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::shared::component;
-use crate::support::{feed, on, run};
+use crate::support::{Ended, feed, on, run};
 
 #[test]
 fn check_finds_each_fault_of_a_stage() {
@@ -33,6 +33,72 @@ fn check_accepts_the_example_stages() {
         assert_eq!((&report["good"], &report["problems"]), (&true.into(), &serde_json::json!([])), "{checked}");
         assert!(report["size"].as_u64() > Some(1_000) && report["memory"].as_u64() > Some(0));
     }
+}
+
+fn check(package: &str, args: &[&str]) -> Ended {
+    run(&[&["check", component(package).to_str().unwrap(), "--deadline=2m"], args].concat())
+}
+
+fn against(package: &str) -> String {
+    format!("--against={}", component(package).display())
+}
+
+const ORDER: &str = r#"--value={"id": 1, "item": "tea"}"#;
+
+#[test]
+fn check_says_what_to_do_about_a_serializer_with_a_schema() {
+    let checked = check("example-orders", &[ORDER]);
+    assert!(checked.status == 1 && checked.stdout.contains("`.coupon` is added"), "{checked:?}");
+    assert_eq!(checked.stdout.matches("give --may-refuse").count(), 1, "{checked:?}");
+    assert!(!check("example-orders", &[ORDER, "--may-refuse"]).ok().contains("--"));
+    assert!(check("example-orders", &["--may-refuse"]).ok().contains("give one with --value"));
+}
+
+#[test]
+fn check_finds_an_extra_field_that_is_dropped() {
+    let cart = r#"--value={"orders": [{"id": 1, "item": "tea"}]}"#;
+    for (version, value, path) in [("dropping", ORDER, "`.field"), ("dropping-within", cart, "`.orders[0].field")] {
+        let args = [&format!("--setting=version={version}"), value, "--may-refuse"];
+        let checked = check("test-orders", &args);
+        assert_eq!(checked.status, 1, "{checked:?}");
+        for expected in ["It drops an extra field without an error", path, "decode_strict", "--may-drop"] {
+            assert!(checked.stdout.contains(expected), "{expected:?} in {checked:?}");
+        }
+        check("test-orders", &[&args[..], &["--may-drop"]].concat()).ok();
+    }
+    let paid = r#"--value={"id": 1, "item": "tea", "paid": true}"#;
+    let checked = check("test-orders", &["--setting=version=dropping", paid, "--may-refuse", "--may-drop"]);
+    assert!(checked.status == 1 && checked.stdout.contains("`.paid` is lost"), "{checked:?}");
+}
+
+#[test]
+fn check_says_whether_two_builds_may_share_a_format() {
+    let (yes, no) = (Some(true), Some(false));
+    let third = [ORDER, "--may-refuse", "--setting=version=3"];
+    for (new, old, args, expected) in [
+        ("example-orders", "example-orders", &third[..2], [yes, yes, yes]),
+        ("example-orders", "example-orders", &["--may-refuse"], [None, None, no]),
+        ("example-orders", "test-orders", &third[..2], [no, no, no]),
+        ("test-orders", "test-orders", &third, [yes, yes, yes]),
+        // The same bytes, but settings are part of a format.
+        ("test-orders", "test-orders", &[&third[..], &["--against-setting=version=dropping"]].concat(), [yes, yes, no]),
+        ("example-lz4", "example-lz4", &[], [yes, yes, yes]),
+        ("example-lz4", "stage-zstd", &[], [no, no, no]),
+        ("example-tenant", "example-tenant", &[], [yes, yes, yes]),
+        ("example-tenant", "test-wrong", &[], [no, no, no]),
+    ] {
+        let checked = check(new, &[args, &["--json", &against(old)]].concat());
+        let report: serde_json::Value = serde_json::from_str(&checked.stdout).unwrap();
+        let found = ["new_reads_old", "old_reads_new", "may_share_format"].map(|name| report["against"][name].as_bool());
+        assert_eq!((found, checked.status), (expected, i32::from(expected[2] == no)), "{new} against {old}: {checked:?}");
+    }
+}
+
+#[test]
+fn check_compares_only_stages() {
+    assert!(check("example-lz4", &[&against("test-http")]).failed(2).contains("is no stage"));
+    assert!(check("test-http", &[&against("example-lz4")]).failed(2).contains("two builds of a stage"));
+    assert!(check("example-lz4", &["--against-setting=level=1"]).failed(2).contains("--against <FILE>"));
 }
 
 #[test]

@@ -32,6 +32,7 @@ mod portable;
 mod protobuf;
 mod registries;
 mod run;
+mod schemas;
 mod serve;
 mod shared;
 mod stage_settings;

@@ -63,7 +63,7 @@ fn python(folder: &TempDir, args: &[&str]) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-fn compiled(schema: &str) -> TempDir {
+pub(crate) fn compiled(schema: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("shop.proto"), schema).unwrap();
     python(

@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind, Write};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -48,6 +49,25 @@ pub(crate) fn bellwether(args: &[&str]) -> Command {
         command.env_remove(variable).env_remove(variable.to_lowercase());
     }
     command
+}
+
+/// A script of the shell that finds the program as `bellwether`, and ends at the first failure.
+pub(crate) fn shell(script: &str) -> Command {
+    let path = format!("{}:{}", Path::new(PROGRAM).parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut shell = Command::new("sh");
+    for (variable, _) in bellwether(&[]).get_envs() {
+        shell.env_remove(variable);
+    }
+    shell.args(["-ec", script]).env("PATH", path).stdout(Stdio::piped()).stderr(Stdio::piped());
+    shell
+}
+
+/// The blocks of a language in one section of a guide.
+pub(crate) fn guide_blocks<const N: usize>(guide: &str, heading: &str, language: &str) -> [String; N] {
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(guide)).unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+    let blocks = section.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
+    blocks.map(|code| code.trim().to_owned()).collect::<Vec<_>>().try_into().unwrap()
 }
 
 /// A new server for one test.

@@ -1,7 +1,6 @@
 //! The guides' own commands for a new key and for a new format, on a cluster that is in use.
 
 use std::fs;
-use std::path::Path;
 use std::sync::{Arc, RwLock};
 
 use bellwether::config::Config;
@@ -11,21 +10,13 @@ use bellwether_tests::Cluster;
 use serde_json::Value;
 
 use super::*;
-use crate::support::{Ended, PROGRAM};
+use crate::support::{Ended, guide_blocks, shell};
 
 /// Each has the folder of its key file.
 const TENANTS: [(&str, &str); 3] = [("shop", "."), ("lab", "."), ("clinic", "clinic")];
 
 /// For each tenant. A rewrite takes seconds then, so it can be killed on its way.
 const SESSIONS: u32 = 3_000;
-
-/// The blocks of a language in one section of a guide.
-fn blocks<const N: usize>(guide: &str, heading: &str, language: &str) -> [String; N] {
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(guide)).unwrap();
-    let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
-    let blocks = section.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
-    blocks.map(|code| code.trim().to_owned()).collect::<Vec<_>>().try_into().unwrap()
-}
 
 struct Platform {
     cluster: Cluster,
@@ -37,12 +28,8 @@ struct Platform {
 
 impl Platform {
     fn shell(&self, folder: &str, script: &str) -> Command {
-        let path = format!("{}:{}", Path::new(PROGRAM).parent().unwrap().display(), std::env::var("PATH").unwrap());
-        let mut shell = Command::new("sh");
-        for (variable, _) in bellwether(&[]).get_envs() {
-            shell.env_remove(variable);
-        }
-        shell.args(["-ec", script]).env("PATH", path).current_dir(self.folder.path().join(folder));
+        let mut shell = shell(script);
+        shell.current_dir(self.folder.path().join(folder));
         shell
     }
 
@@ -110,10 +97,10 @@ impl Platform {
 
 #[test]
 fn guides_change_the_key_and_the_format_of_a_cluster_in_use() {
-    let [append, promote, reencrypt, retire] = blocks("encryption.md", "Rotate a key", "sh");
-    let [reads_both, writes_new, only_new] = blocks("stages.md", "Change a stage", "toml");
-    let [dry_run, rewrite] = blocks("stages.md", "Change a stage", "sh");
-    let [only_old] = blocks("writing-stages.md", "Build a stage again", "toml");
+    let [append, promote, reencrypt, retire] = guide_blocks("encryption.md", "Rotate a key", "sh");
+    let [reads_both, writes_new, only_new] = guide_blocks("stages.md", "Change a stage", "toml");
+    let [dry_run, rewrite] = guide_blocks("stages.md", "Change a stage", "sh");
+    let [only_old] = guide_blocks("writing-stages.md", "Build a stage again", "toml");
     let (cluster, folder) = (Cluster::start_without_replicas().unwrap(), tempfile::tempdir().unwrap());
     let platform = Platform { cluster, folder, tokio: tokio::runtime::Runtime::new().unwrap(), server: Arc::default() };
     for (file, package) in [("mine.wasm", "example-rmp"), ("mine-2.wasm", "example-readable")] {

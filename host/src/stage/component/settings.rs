@@ -56,6 +56,12 @@ impl StageSettings {
         self
     }
 
+    /// Whether a stage would get the same names and bytes from both. Reads their files: a file that cannot be read equals nothing.
+    #[must_use]
+    pub fn has_same_bytes(&self, other: &Self) -> bool {
+        matches!((self.load(), other.load()), (Ok(one), Ok(other)) if one.0 == other.0)
+    }
+
     /// Reads the files, and checks the limits. An error continues a sentence about the component.
     pub(crate) fn load(&self) -> Result<LoadedSettings, String> {
         if self.0.len() > Self::MAX_COUNT {

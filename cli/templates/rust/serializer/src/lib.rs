@@ -1,6 +1,7 @@
 //! A serializer: it turns the value of a cache entry into bytes, and back.
 //!
 //! A value arrives as CBOR. This serializer keeps that, after a byte that says which format it is. Put your own format in its place.
+//! For a format with a schema, `bellwether_guest::cbor::decode_strict` reads the value into your struct, and refuses one that does not fit.
 
 use bellwether_guest::Serializer;
 
