@@ -40,6 +40,11 @@ export interface CacheOptions<T = unknown> {
   parse?: (value: unknown) => T;
   /** Stores every value in the plain form, and accepts what that changes: an instance of a class becomes its properties, on a miss too. */
   plain?: boolean;
+  /**
+   * For stored data that `parse` replaces, as with a fallback, and that the function of an update does not change. `true` keeps the stored
+   * data, and `false` stores the replacement. Without this option, the update stores the replacement and warns.
+   */
+  keepStored?: boolean;
 }
 
 /** Options that change only what they name. The cache keeps the platform's others. */

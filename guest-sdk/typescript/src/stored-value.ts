@@ -4,11 +4,14 @@
 
 import { orUndefined } from "./calls";
 import { type DateTexts, EXACT, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, ownBytes, plainFormOf } from "./cbor";
-import { MAJOR, isInteger, isSameBytes, joinBytes } from "./cbor-items";
+import { type Item, MAJOR, isInteger, isSameBytes, joinBytes, splitItem } from "./cbor-items";
 import { isSame, isSameReading } from "./comparison";
-import { type Replacement, merge } from "./merge";
+import { type Merged, type Replacement, merge, unseen } from "./merge";
 import { type Edits, editsOf } from "./migration/edits";
+import { keeping } from "./migration/kept";
+import { type Path, differences, idOfPath } from "./paths";
 import { PYTHON_EXACT } from "./python-form";
+import type { Findings } from "./update-warnings";
 import type { Values, Written } from "./values";
 
 /** A value in both forms. It can lack either. */
@@ -17,6 +20,25 @@ interface Forms {
   /** Without the mark of that form. */
   exact: Uint8Array | undefined;
 }
+
+/** A merge in one form. */
+interface Candidate {
+  /** The mark of that form. */
+  start: Uint8Array;
+  stored: Uint8Array;
+  before: Uint8Array;
+  after: Uint8Array;
+  edits: Edits | undefined;
+  /** Whether the entry may have this form with that content. */
+  fits: (merged: Merged) => boolean;
+}
+
+/** What an update stores, and what its author has to know about that. */
+export interface Updated<T> extends Written<T> {
+  findings: Findings;
+}
+
+const NO_MARK = new Uint8Array();
 
 export class StoredValue<T> {
   /** `undefined` for a missing entry. */
@@ -36,29 +58,97 @@ export class StoredValue<T> {
   }
 
   /** What to store for a result of the function. Throws if no form gives that back. */
-  replace(result: unknown): Written<T> {
+  replace(result: unknown): Updated<T> {
     // Encoded first, because `parse` may get the result and change it in place.
-    const { plain, exact } = this.#formsOf(result);
+    const forms = this.#formsOf(result);
+    const [written, findings] = this.#write(result, forms);
+    const drifting = this.#values.hasParse && !written.isAsGiven ? this.#drift(written, forms) : [];
+    // A spread would decode a value that is only decoded on demand.
+    return Object.assign(written, { findings: { ...findings, drifting } });
+  }
+
+  #write(result: unknown, forms: Forms): [Written<T>, Findings?] {
+    const { plain, exact } = forms;
     const write = (encoded?: Encoded) => this.#values.writeUpdated(result, this.#cbor, this.#dates, encoded);
     // A merge can succeed without it, as if `parse` has made a `Date` of a text in JSON.
     const whole = orUndefined(() => write(plain));
-    if (plain === undefined) return whole ?? write();
-    if (whole !== undefined && this.#hasNothingToKeep(whole, plain)) return whole;
-    for (const cbor of this.#candidates(plain.cbor, exact, whole)) {
-      if (whole !== undefined && isSameBytes(cbor, whole.cbor)) break;
-      const value = orUndefined(() => this.#values.read(cbor));
-      if (value === undefined) continue;
-      const [expected, isExact] = [whole === undefined ? result : whole.value, hasExactForm(cbor)];
-      const again = () => (whole && orUndefined(() => this.#values.read(whole.cbor))) ?? expected;
-      if (isSameReading(expected, value, again)) {
-        // Only with a `parse` can the two readings still differ.
-        const isAsGiven = whole?.isAsGiven && !this.#values.hasParse;
-        return { ...(whole ?? { ...plain, change: undefined }), cbor, isExact, value, isAsGiven };
-      }
-      // Integers stay plain for `increment` and for older readers. A missing entry is a counter at 0.
-      if (!isExact && isSame(expected, value, this.#cbor ? decode(this.#cbor) : 0)) return { ...plain, cbor, isExact, value };
+    if (plain === undefined) return [whole ?? write()];
+    if (whole !== undefined && this.#hasNothingToKeep(whole, plain)) return [whole];
+    const accept = (cbor: Uint8Array) => this.#accepted(cbor, result, plain, whole);
+    if (this.#before?.plain === undefined) return [(isInteger(plain.cbor) ? accept(plain.cbor) : undefined) ?? whole ?? write()];
+    let last: [Candidate, Merged] | undefined;
+    for (const candidate of this.#candidates(plain.cbor, exact, whole)) {
+      const merged = merge(candidate.stored, candidate.before, candidate.after, candidate.edits);
+      const written = candidate.fits(merged) ? accept(joinBytes([candidate.start, merged.cbor])) : undefined;
+      if (written !== undefined) return this.#withStoredData(written, forms, candidate, merged);
+      last = [candidate, merged];
     }
-    return whole ?? write();
+    const written = whole ?? write();
+    if (last === undefined || !this.#values.hasParse) return [written];
+    const [{ stored, before, after, edits }, merged] = last;
+    if (isSameBytes(merged.cbor, after)) return this.#withStoredData(written, forms, ...last);
+    return [written, { lost: unseen(splitItem(stored), splitItem(before), edits) }];
+  }
+
+  /** `undefined` if readers would get something else from these bytes than from a `set` of the result. */
+  #accepted(cbor: Uint8Array, result: unknown, plain: Encoded, whole: Written<T> | undefined): Written<T> | undefined {
+    if (whole !== undefined && isSameBytes(cbor, whole.cbor)) return whole;
+    const value = orUndefined(() => this.#values.read(cbor));
+    if (value === undefined) return undefined;
+    const [expected, isExact] = [whole === undefined ? result : whole.value, hasExactForm(cbor)];
+    const again = () => (whole && orUndefined(() => this.#values.read(whole.cbor))) ?? expected;
+    if (isSameReading(expected, value, again)) {
+      // Only with a `parse` can the two readings still differ.
+      const isAsGiven = whole?.isAsGiven && !this.#values.hasParse;
+      return { ...(whole ?? { ...plain, change: undefined }), cbor, isExact, value, isAsGiven };
+    }
+    // Integers stay plain for `increment` and for older readers. A missing entry is a counter at 0.
+    return !isExact && isSame(expected, value, this.#cbor ? decode(this.#cbor) : 0) ? { ...plain, cbor, isExact, value } : undefined;
+  }
+
+  /** Applies the option `keepStored` to a merge. */
+  #withStoredData(written: Written<T>, result: Forms, candidate: Candidate, { replaced, lost }: Merged): [Written<T>, Findings] {
+    const { keepStored, hasParse } = this.#values;
+    if (!hasParse) return [written, {}];
+    if (!keepStored || replaced.length === 0) return [written, { lost, replaced: keepStored === false ? [] : replaced }];
+    const { start, stored, before, after, edits, fits } = candidate;
+    const usual = this.#formsOf(written.value);
+    const wanted = [itemOf(usual), itemOf(result)];
+    let kept = written;
+    const misread = (merged: Merged) => {
+      const cbor = joinBytes([start, merged.cbor]);
+      const value = fits(merged) ? orUndefined(() => this.#values.read(cbor)) : undefined;
+      if (value === undefined) return [undefined];
+      kept = { ...written, cbor, value, isExact: hasExactForm(cbor), isAsGiven: false };
+      return this.#repeatable(differences(itemOf(this.#formsOf(value)), wanted), written.cbor, usual);
+    };
+    const merged = keeping(replaced, (keeps) => merge(stored, before, after, edits, keeps), misread);
+    return merged ? [kept, { lost: [...merged.lost, ...merged.replaced] }] : [written, { lost: [...lost, ...replaced] }];
+  }
+
+  /** The places at which `parse` changes its own result, for the old value or for the new one. */
+  #drift({ cbor, value }: Written<T>, result: Forms): Path[] {
+    const reading = this.#formsOf(value);
+    // Most results come back as they are.
+    if (reading.plain && result.plain && isSameBytes(reading.plain.cbor, result.plain.cbor)) return [];
+    const driftOf = (source: Uint8Array | undefined, first: Forms | undefined) => {
+      if (source === undefined || first?.plain === undefined) return [];
+      const second = this.#reading(first.exact && hasExactForm(source) ? joinBytes([EXACT, first.exact]) : first.plain.cbor);
+      return second === undefined ? [] : this.#repeatable(differences(second, [itemOf(first)]), source, first);
+    };
+    return [...driftOf(this.#cbor, this.#before), ...driftOf(cbor, reading)];
+  }
+
+  /** Leaves out the places that `parse` fills anew in each run, as with the time. `first` is an earlier reading of `source`. */
+  #repeatable(paths: Path[], source: Uint8Array, first: Forms): Path[] {
+    if (paths.length === 0) return paths;
+    const fresh = new Set(differences(this.#reading(source), [itemOf(first)]).map(idOfPath));
+    return paths.filter((path) => !fresh.has(idOfPath(path)));
+  }
+
+  /** What a reader gets from these bytes, encoded for a comparison. */
+  #reading(cbor: Uint8Array): Item | undefined {
+    return orUndefined(() => itemOf(this.#formsOf(this.#values.read(cbor))));
   }
 
   /** Whether a merge would only give `whole` again, because the value that was read has all the stored bytes. */
@@ -69,7 +159,7 @@ export class StoredValue<T> {
     return !this.#values.isAlwaysPlain && before.exact !== undefined && isSameBytes(stored.subarray(EXACT.length), before.exact);
   }
 
-  *#candidates(plain: Uint8Array, exact: Uint8Array | undefined, whole: Written<T> | undefined): Generator<Uint8Array> {
+  *#candidates(plain: Uint8Array, exact: Uint8Array | undefined, whole: Written<T> | undefined): Generator<Candidate> {
     const edits = this.#edits(plain, exact);
     yield* this.#merges(plain, exact, whole, edits);
     // No `set` could store what `parse` has made. The change of the function alone may still fit.
@@ -84,28 +174,25 @@ export class StoredValue<T> {
     return editsOf(parse, () => decode(stored), copyOf(before.plain.cbor, before.exact), copyOf(plain, exact));
   }
 
-  /** The merged value in each form that the entry may have, beginning with its present form. */
-  *#merges(plain: Uint8Array, exact: Uint8Array | undefined, whole: Written<T> | undefined, edits: Edits | undefined): Generator<Uint8Array> {
-    const [stored, before, { isAlwaysPlain }] = [this.#cbor, this.#before, this.#values];
-    if (stored === undefined || before?.plain === undefined) {
-      if (isInteger(plain)) yield plain;
-      return;
+  /** A merge in each form that the entry may have, beginning with its present form. */
+  *#merges(after: Uint8Array, exact: Uint8Array | undefined, whole: Written<T> | undefined, edits: Edits | undefined): Generator<Candidate> {
+    const [entry, forms, { isAlwaysPlain }] = [this.#cbor, this.#before, this.#values];
+    if (entry === undefined || forms?.plain === undefined) return;
+    const before = forms.plain.cbor;
+    if (hasPythonForm(entry) && !isAlwaysPlain) {
+      const fits = ({ cbor, replacements }: Merged) => replacements.every(fitsPythonForm) && !isSameBytes(cbor, after);
+      yield { start: PYTHON_EXACT, stored: entry.subarray(PYTHON_EXACT.length), before, after, edits, fits };
     }
-    if (hasPythonForm(stored) && !isAlwaysPlain) {
-      const { cbor, replacements } = merge(stored.subarray(PYTHON_EXACT.length), before.plain.cbor, plain, edits);
-      if (replacements.every(fitsPythonForm) && !isSameBytes(cbor, plain)) yield joinBytes([PYTHON_EXACT, cbor]);
-    }
-    const wasExact = hasExactForm(stored) && !isAlwaysPlain;
-    const item = wasExact ? stored.subarray(EXACT.length) : plainFormOf(stored);
+    const wasExact = hasExactForm(entry) && !isAlwaysPlain;
+    const stored = wasExact ? entry.subarray(EXACT.length) : plainFormOf(entry);
     if (!wasExact) {
-      const { cbor } = merge(item, before.plain.cbor, plain, edits);
       // Older readers would take the first date or set of a value for a `Tagged`.
-      if (whole?.isExact === false || holdsSharedTag(stored) || !holdsSharedTag(cbor)) yield cbor;
+      const fits = ({ cbor }: Merged) => whole?.isExact === false || holdsSharedTag(entry) || !holdsSharedTag(cbor);
+      yield { start: NO_MARK, stored, before, after, edits, fits };
     }
-    if ((wasExact || whole?.isExact) && before.exact && exact) {
-      const { cbor } = merge(item, before.exact, exact, edits);
+    if ((wasExact || whole?.isExact) && forms.exact && exact) {
       // With nothing to keep, the value may no longer need this form.
-      if (!isSameBytes(cbor, exact)) yield joinBytes([EXACT, cbor]);
+      yield { start: EXACT, stored, before: forms.exact, after: exact, edits, fits: ({ cbor }) => !isSameBytes(cbor, exact) };
     }
   }
 
@@ -114,6 +201,11 @@ export class StoredValue<T> {
     const plain = encode("plain");
     return { plain, exact: plain?.change === undefined ? plain?.cbor : encode("exact")?.cbor.subarray(EXACT.length) };
   }
+}
+
+function itemOf({ plain, exact }: Forms): Item | undefined {
+  const cbor = exact ?? plain?.cbor;
+  return cbor && splitItem(cbor);
 }
 
 /** In its exact form, Python does not convert a text to a `Decimal` or a map to a `Counter`, as it does in the plain one. */

@@ -9,8 +9,9 @@ import { conflictOf } from "./comparison";
 import { BellwetherError, EncodeError, StageError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
-import { StoredValue } from "./stored-value";
-import type { Values, Written } from "./values";
+import { StoredValue, type Updated } from "./stored-value";
+import { warnOfFindings } from "./update-warnings";
+import type { Values } from "./values";
 
 /** The function of `update` returns this to leave the entry as it is. */
 export const KEEP: unique symbol = Symbol("KEEP");
@@ -48,7 +49,7 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
   /** The value that the host is given, while it has not asked for another. */
-  let sent: Written<T> | undefined;
+  let sent: Updated<T> | undefined;
   const decide = (stored: Uint8Array | undefined, revision: wit.Revision): Step & { result: R; stored?: Uint8Array } => {
     sent = undefined;
     const old = new StoredValue(values, stored, replace);
@@ -75,6 +76,7 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
   if (sent !== undefined) {
     values.warnOf(sent, replace ? undefined : last.stored);
     values.warnOfForm(last.result, sent);
+    warnOfFindings(values.cache, sent.findings);
   }
   return last.result;
 }

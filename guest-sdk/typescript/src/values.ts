@@ -17,6 +17,12 @@ export interface Written<T> extends Encoded {
   isAsGiven?: boolean;
 }
 
+interface Options<T> {
+  parse?: (value: unknown) => T;
+  plain?: boolean;
+  keepStored?: boolean;
+}
+
 /** The names of the caches that have warned, for each kind of change, so that a harmless one does not hide the others. */
 const warned = { change: new Set<string>(), numbers: new Set<string>(), python: new Set<string>(), form: new Set<string>() };
 
@@ -26,16 +32,18 @@ const PYTHON_TYPES_LOST =
 
 /** Writes and reads the values of one cache. */
 export class Values<T> {
+  readonly cache: string;
   readonly isAlwaysPlain: boolean;
-  readonly #cache: string;
+  readonly keepStored: boolean | undefined;
   readonly #parse: ((value: unknown) => T) | undefined;
   readonly #takesAny: () => boolean;
 
   /** `takesAny` is false if the serializer is known to refuse the exact form. */
-  constructor(cache: string, { parse, plain = false }: { parse?: (value: unknown) => T; plain?: boolean }, takesAny: () => boolean) {
-    this.#cache = cache;
+  constructor(cache: string, { parse, plain = false, keepStored }: Options<T>, takesAny: () => boolean) {
+    this.cache = cache;
     this.#parse = parse;
     this.isAlwaysPlain = plain;
+    this.keepStored = keepStored;
     this.#takesAny = takesAny;
   }
 
@@ -54,7 +62,7 @@ export class Values<T> {
     try {
       return parse === undefined ? (value as T) : parse(value);
     } catch (cause) {
-      throw new DecodeError(`a value of the cache ${JSON.stringify(this.#cache)} has another type: ${textOf(cause)}`, { cause });
+      throw new DecodeError(`a value of the cache ${JSON.stringify(this.cache)} has another type: ${textOf(cause)}`, { cause });
     }
   }
 
@@ -110,7 +118,7 @@ export class Values<T> {
 
   /** The same values, for a serializer that has refused the exact form. */
   withoutExactForm(): Values<T> {
-    return new Values(this.#cache, { parse: this.#parse, plain: this.isAlwaysPlain }, () => false);
+    return new Values(this.cache, { parse: this.#parse, plain: this.isAlwaysPlain, keepStored: this.keepStored }, () => false);
   }
 
   /** For a serializer that has refused the exact form. It gets no further tags, because it might change them without a word. */
@@ -128,21 +136,21 @@ export class Values<T> {
 
   /** Tells the author of an update that has stored the exact form, if `set` would have stored a plain one that the cache can read. */
   warnOfForm(given: unknown, { isExact }: Written<T>): void {
-    if (!isExact || warned.form.has(this.#cache)) return;
+    if (!isExact || warned.form.has(this.cache)) return;
     const change = orUndefined(() => encodeValue(given, "plain"))?.change;
     // Without a change, the exact form is there for a date or a set, or for a field that `parse` ignores.
     if (change === undefined) return;
     const bySet = orUndefined(() => this.#readable(this.writeGiven(given)));
     if (bySet === undefined || bySet.isExact || (keepsTypes(given, bySet.value) && conflictOf(given, bySet.value) === undefined)) return;
-    const remedy = `For the form of \`set\`, use \`new Cache(${JSON.stringify(this.#cache)}, { plain: true })\``;
+    const remedy = `For the form of \`set\`, use \`new Cache(${JSON.stringify(this.cache)}, { plain: true })\``;
     const loss = change.slice(0, change.lastIndexOf(": "));
     this.#warnOnce("form", `keeps the exact types of a value in \`update\`, unlike in \`set\`, where ${loss}. ${remedy}`);
   }
 
   #warnOnce(kind: keyof typeof warned, text: string): void {
-    if (warned[kind].has(this.#cache)) return;
-    warned[kind].add(this.#cache);
-    console.warn(`the cache ${JSON.stringify(this.#cache)} ${text}`);
+    if (warned[kind].has(this.cache)) return;
+    warned[kind].add(this.cache);
+    console.warn(`the cache ${JSON.stringify(this.cache)} ${text}`);
   }
 
   /** The exact form of a value that has a plain one. */
@@ -151,7 +159,7 @@ export class Values<T> {
       return encodeValue(value, "exact", dates);
     } catch (error) {
       if (!(error instanceof EncodeError)) throw error;
-      throw new EncodeError(`${error.message}. To store the plain form, use \`new Cache(${JSON.stringify(this.#cache)}, { plain: true })\``, { cause: error });
+      throw new EncodeError(`${error.message}. To store the plain form, use \`new Cache(${JSON.stringify(this.cache)}, { plain: true })\``, { cause: error });
     }
   }
 
@@ -209,7 +217,7 @@ export class Values<T> {
   }
 
   #refuse(change: string): never {
-    throw new EncodeError(`${change}. To store it with that change, use \`new Cache(${JSON.stringify(this.#cache)}, { plain: true })\``);
+    throw new EncodeError(`${change}. To store it with that change, use \`new Cache(${JSON.stringify(this.cache)}, { plain: true })\``);
   }
 
   #readBack(given: unknown, encoded: Encoded): Written<T> {

@@ -2,7 +2,7 @@
 
 import { isSameData } from "../comparison";
 import { type Copy, type Parse, fieldsOf, isRecord, itemsOf, meaningOf } from "./data";
-import { type Field, ignoredAmong } from "./ignored";
+import { type Fate, type Field, fatesOf } from "./ignored";
 import { originsOf } from "./origins";
 import { replacedVariants } from "./variants";
 
@@ -10,44 +10,52 @@ import { replacedVariants } from "./variants";
 export interface Edits {
   /** By the key or the index in the parsed value. */
   parts?: Map<unknown, Edits>;
-  /** Of a map: the stored fields that have to go. */
-  dropped?: Set<unknown>;
+  /** Of a map: the stored fields that have to go, and why. */
+  dropped?: Map<unknown, Fate>;
   /** Of a list: for each parsed item, the index of the stored one. */
   origins?: (number | undefined)[];
 }
 
 /** Decides about a stored field that the parsed map lacks. */
-type Keeps = (field: Field, parsedOwner: unknown) => boolean;
+type Decide = (field: Field, parsedOwner: unknown) => Fate;
 
 /** `before` is what `parse` has made of `stored`, and `after` what the function has made of that. */
 export function editsOf(parse: Parse, stored: Copy, before: Copy, after: Copy): Edits | undefined {
   const [old, parsed] = [stored(), before()];
   const missing = new Map<Field, unknown>();
-  const edits = compare(old, parsed, (field, parsedOwner) => (missing.set(field, parsedOwner), true));
+  const edits = compare(old, parsed, (field, parsedOwner) => (missing.set(field, parsedOwner), "ignored"));
   if (missing.size === 0) return edits;
   const replaced = replacedVariants(parse, parsed, before, after);
-  const kept = ignoredAmong([...missing.keys()], parse, old, stored).filter((field) => !replaced.has(missing.get(field)));
-  if (kept.length === missing.size) return edits;
-  const keys = new Map<object, Set<unknown>>();
-  for (const { owner, key } of kept) keys.set(owner, (keys.get(owner) ?? new Set()).add(key));
-  return compare(old, parsed, ({ owner, key }) => keys.get(owner)?.has(key) === true);
+  const dropped = new Map<object, Map<unknown, Fate>>();
+  for (const [field, found] of fatesOf([...missing.keys()], parse, old, stored)) {
+    const fate = replaced.has(missing.get(field)) ? "used" : found;
+    if (fate !== "ignored") dropped.set(field.owner, (dropped.get(field.owner) ?? new Map<unknown, Fate>()).set(field.key, fate));
+  }
+  return dropped.size === 0 ? edits : compare(old, parsed, ({ owner, key }) => dropped.get(owner)?.get(key) ?? "ignored");
 }
 
-function compare(stored: unknown, parsed: unknown, keeps: Keeps): Edits | undefined {
+function compare(stored: unknown, parsed: unknown, decide: Decide): Edits | undefined {
   if (Object.is(stored, parsed)) return undefined;
   const parts = new Map<unknown, Edits>();
   const note = (key: unknown, edits: Edits | undefined) => edits && parts.set(key, edits);
   const [oldFields, fields] = [fieldsOf(stored), fieldsOf(parsed)];
   if (oldFields && fields) {
-    for (const [key, part] of fields) note(key, oldFields.has(key) ? compare(oldFields.get(key), part, keeps) : {});
-    const dropped = new Set([...oldFields.keys()].filter((key) => !fields.has(key) && !keeps({ owner: stored as object, key }, parsed)));
+    const [added, dropped] = [new Set<unknown>(), new Map<unknown, Fate>()];
+    for (const [key, part] of fields) {
+      if (!oldFields.has(key)) added.add(part);
+      note(key, oldFields.has(key) ? compare(oldFields.get(key), part, decide) : {});
+    }
+    for (const [key, part] of oldFields) {
+      const fate = fields.has(key) ? "ignored" : decide({ owner: stored as object, key, isCopied: added.has(part) }, parsed);
+      if (fate !== "ignored") dropped.set(key, fate);
+    }
     return parts.size + dropped.size === 0 ? undefined : { parts, dropped };
   }
   if (isSameData(stored, parsed)) return undefined;
   const [oldItems, items] = [itemsOf(stored), itemsOf(parsed)];
   if (!oldItems || !items) return isRespelled(stored, parsed) ? undefined : {};
   const origins = originsOf(oldItems, items);
-  origins.forEach((from, at) => note(at, from === undefined ? {} : compare(oldItems[from], items[at], keeps)));
+  origins.forEach((from, at) => note(at, from === undefined ? {} : compare(oldItems[from], items[at], decide)));
   return parts.size === 0 && oldItems.length === items.length && origins.every((from, at) => from === at) ? undefined : { parts, origins };
 }
 

@@ -9,18 +9,26 @@ import { type Copy, type Parse, isRecord, objectsOf } from "./data";
 export interface Field {
   owner: object;
   key: unknown;
+  /** Whether the parsed map has its value under a new key. */
+  isCopied: boolean;
 }
+
+/** What `parse` does with a field that it does not return. A discarded one is read without effect, as an unknown value of an enum can be. */
+export type Fate = "ignored" | "used" | "discarded" | "unclear";
 
 /** Parses a copy. `prepare` first gets a function that finds the objects of the stored value in that copy. */
 type Trial = (prepare: (twinOf: (owner: object) => object) => void) => unknown;
 
-/** Each name that is tried alone costs runs of `parse`. */
-const MAX_NAMES = 32;
+/**
+ * A search ends after so many names with an effect, because each costs runs of `parse`. Any number of records and of other names is
+ * searched to the end. Fields that `parse` reads mostly have an effect, so their search ends earlier.
+ */
+const MAX_EFFECTS = { unread: 64, read: 8 };
 
 /** The name of a field that no program knows. */
 const PROBE = "bellwether:probe";
 
-export function ignoredAmong(fields: Field[], parse: Parse, stored: unknown, copy: Copy): Field[] {
+export function fatesOf(fields: Field[], parse: Parse, stored: unknown, copy: Copy): Map<Field, Fate> {
   const places = new Map(Array.from(objectsOf(stored), (object, at) => [object, at]));
   const trial: Trial = (prepare) => {
     const value = copy();
@@ -30,7 +38,22 @@ export function ignoredAmong(fields: Field[], parse: Parse, stored: unknown, cop
   };
   const uses = usesOf(fields, trial);
   const blind = blindUsesOf(new Set(Array.from(uses.keys(), ({ owner }) => owner)), trial);
-  return withoutEffect(fields.filter((field) => (uses.get(field) ?? 0) <= (blind.get(field.owner) ?? 0)), trial);
+  const isRead = (field: Field) => (uses.get(field) ?? 0) > (blind.get(field.owner) ?? 0);
+  const fates = new Map(fields.map((field): [Field, Fate] => [field, "used"]));
+  const hasEffect = effectTest(trial);
+  const sort = (some: Field[], withoutEffect: Fate, limit: number) => {
+    const open = [byName(some)];
+    for (let names = open.pop(), effects = 0; names?.length; names = open.pop()) {
+      const [group, half] = [names.flat(), names.length >> 1];
+      if (!hasEffect(group)) group.forEach((field) => fates.set(field, withoutEffect));
+      else if (half === 0) effects++;
+      else if (effects < limit) open.push(names.slice(half), names.slice(0, half));
+      else group.forEach((field) => fates.set(field, "unclear"));
+    }
+  };
+  sort(fields.filter((field) => !isRead(field)), "ignored", MAX_EFFECTS.unread);
+  sort(fields.filter((field) => isRead(field) && !field.isCopied), "discarded", MAX_EFFECTS.read);
+  return fates;
 }
 
 /** How often `parse` reads, assigns or deletes each field. */
@@ -69,15 +92,17 @@ function blindUsesOf(owners: Set<object>, trial: Trial): Map<object, number> {
   return new Map(result === undefined ? [] : counts.filter((_, at) => !passed.has(at)));
 }
 
-/** The fields without which `parse` has the same result. No getter sees `in`, or what happens to a copy. */
-function withoutEffect(fields: Field[], trial: Trial): Field[] {
-  if (fields.length === 0) return [];
+/** Tests whether `parse` has another result without some fields. No getter sees `in`, or what happens to a copy. */
+function effectTest(trial: Trial): (fields: Field[]) => boolean {
   const without = (some: Field[]) => trial((twinOf) => some.forEach(({ owner, key }) => remove(twinOf(owner), key)));
-  const expected = without([]);
-  const isSpare = (some: Field[]) => isSameReading(expected, without(some), () => without([]));
-  if (isSpare(fields)) return fields;
-  const names = [...new Set(fields.map(({ key }) => key))].slice(0, MAX_NAMES);
-  return names.map((name) => fields.filter(({ key }) => key === name)).filter(isSpare).flat();
+  let expected: unknown;
+  return (fields) => !isSameReading((expected ??= without([])), without(fields), () => without([]));
+}
+
+function byName(fields: Field[]): Field[][] {
+  const groups = new Map(fields.map(({ key }) => [key, [] as Field[]]));
+  for (const field of fields) groups.get(field.key)?.push(field);
+  return [...groups.values()];
 }
 
 function remove(map: object, key: unknown): void {

@@ -13,6 +13,9 @@ interface Extra {
 
 /** Returns objects of `parsed`, which is a copy of `before`. */
 export function replacedVariants(parse: Parse, parsed: unknown, before: Copy, after: Copy): Set<unknown> {
+  // Most updates keep the keys of each object, and one copy shows that.
+  const result = after();
+  if (extrasOf(parsed, result, []).length + extrasOf(result, parsed, []).length === 0) return new Set();
   return new Set([...stripped(parse, before, after), ...stripped(parse, after, before)].map(({ path }) => partAt(parsed, path)));
 }
 
