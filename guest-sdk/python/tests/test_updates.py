@@ -261,3 +261,14 @@ def test_unchanged_container_in_the_exact_form_keeps_its_bytes(kind, other):
     cache.set("a", {"count": 0, "other": other, "x": timedelta(1)})
     cache.update("a", count, type=record(kind))
     assert cache.get("a") == {"count": 1, "other": other, "x": timedelta(1)}
+
+
+def test_value_with_nothing_to_keep_is_not_taken_apart(monkeypatch):
+    monkeypatch.setattr("bellwether_guest._stored_form.parse", None)
+    other = [Decimal("1.5"), ID, datetime(2026, 1, 2, tzinfo=timezone.utc)]
+    assert updated(encode({"count": 0, "other": other}), count, record(list[Any])) == encode({"count": 1, "other": other})
+
+
+def test_value_with_nothing_to_keep_gives_a_new_class_the_form_of_rust():
+    data = updated(encode({"count": 0, "other": None}), lambda old: replace(old, other=timedelta(seconds=2)), record(timedelta | None))
+    assert data == encode({"count": 0, "other": {"secs": 2, "nanos": 0}})

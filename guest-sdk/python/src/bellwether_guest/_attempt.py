@@ -15,6 +15,7 @@ from typing import Any
 from ._errors import DecodeError, EncodeError, Error, InvalidError
 from ._foreign import TYPESCRIPT
 from ._losses import DERIVED, UNDECLARED, Loss, losses
+from ._merge import text_of
 from ._reading import noting
 from ._stored_form import StoredForm
 from ._types import annotation, label, named_classes
@@ -61,6 +62,10 @@ class Attempt:
         if (data := self._first_form(self._is_harmless)) is not None:
             return data, True
         raise EncodeError(f"the function of `update` {problem}")
+
+    def lost_in(self, data: bytes) -> list[str]:
+        """The paths of the stored data that these bytes should have kept."""
+        return [] if self._form is None else [text_of(path) for path in dict.fromkeys(self._form.lost_in(data))]
 
     def differs_from_set(self) -> bool:
         """Whether `set` would store plain data that the type reads as another value."""

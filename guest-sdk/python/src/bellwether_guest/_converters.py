@@ -308,6 +308,8 @@ def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Functio
         reading.note_containers(values)
         instance = build(values)
         reading.note_record(instance, record, values)
+        if len(values) < len(found):
+            reading.has_ignored_fields = True
         return instance
 
     return convert_record

@@ -25,12 +25,22 @@ _SMALL_INTEGERS = [head(UNSIGNED, number) for number in range(256)]
 _pack_float = struct.Struct(">Bd").pack
 
 
-def dumps(value: object, simplify: Callable[[Any], object], *, canonical: bool = False, restart: Callable[[], None] | None = None) -> bytes:
-    """`simplify` replaces an object that CBOR has no form for. `restart` is called before it gets the same objects again."""
+def dumps(
+    value: object,
+    simplify: Callable[[Any], object],
+    *,
+    canonical: bool = False,
+    restart: Callable[[], None] | None = None,
+    classes: set[type] | None = None,
+) -> bytes:
+    """`simplify` replaces an object that CBOR has no form for. `restart` is called before it gets the same objects again.
+
+    `classes` collects the classes of the parts that are no scalars, unless the value is canonical or nested too deeply.
+    """
     if not canonical:
         if encode := SCALAR_ENCODERS.get(type(value)):
             return encode(value)
-        encoder = _Encoder(simplify)
+        encoder = _Encoder(simplify, set() if classes is None else classes)
         try:
             encoder.write_other(value)
             return encoder.file.getvalue()
@@ -83,9 +93,10 @@ class _TooDeep(Exception):
 
 
 class _Encoder:
-    def __init__(self, simplify: Callable[[Any], object]) -> None:
+    def __init__(self, simplify: Callable[[Any], object], classes: set[type]) -> None:
         self.file = io.BytesIO()
         self._simplify = simplify
+        self._classes = classes
         # Records repeat their keys.
         self._keys: dict[str, bytes] = {}
         # The ids of the objects around the one that is being written.
@@ -102,6 +113,7 @@ class _Encoder:
             raise _TooDeep
         around.add(own)
         kind: type = type(value)
+        self._classes.add(kind)
         _writer(kind)(self, value)
         around.remove(own)
 
@@ -141,7 +153,8 @@ class _Encoder:
             self.library.encode(tag)
 
     def write_simplified(self, value: object) -> None:
-        self.write_other(self._simplify(value))
+        simple = self._simplify(value)
+        (self.write_map if type(simple) is dict else self.write_other)(simple)
 
 
 _Writer = Callable[[_Encoder, Any], object]

@@ -23,6 +23,10 @@ _SINGLE_BYTES = [bytes([byte]) for byte in range(256)]
 _pack_8, _pack_16, _pack_32, _pack_64 = (struct.Struct(f">B{form}").pack for form in "BHLQ")
 
 
+class Member(bytes):
+    """The value of an enum. `_missing_` may have put it in the place of the stored one."""
+
+
 class Container(bytes):
     # The collection or the dataclass that was encoded as this item.
     source: object = None

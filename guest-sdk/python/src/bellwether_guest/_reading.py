@@ -16,6 +16,7 @@ _CONTAINERS = (dict, list, tuple, set, deque, bytearray)
 
 class Reading:
     def __init__(self) -> None:
+        self.has_ignored_fields = False
         # By the ids of the objects.
         self._parts: dict[int, Any] = {}
         self._records: dict[int, type] = {}
@@ -34,7 +35,7 @@ class Reading:
         pending = list(fields.values())
         for value in pending:
             if type(value) not in SCALARS and isinstance(value, _CONTAINERS) and id(value) not in self._parts:
-                self._parts[id(value)] = value if isinstance(value, tuple) else copy.copy(value)
+                self._parts[id(value)] = value.copy() if type(value) is list else value if isinstance(value, tuple) else copy.copy(value)
                 self._noted.append(value)
                 pending += value.values() if isinstance(value, dict) else value
 

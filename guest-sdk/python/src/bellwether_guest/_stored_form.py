@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import enum
 import functools
 import itertools
 import typing
@@ -15,11 +16,11 @@ from typing import Any
 from ._classes import CACHED_TYPES, MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, can_build, field_names, hidden_attributes, is_same, name_of
 from ._converters import Source, convert_key
 from ._encoder import SCALAR_ENCODERS, encode_text
-from ._errors import EncodeError, Error
+from ._errors import DecodeError, EncodeError, Error
 from ._foreign import TYPESCRIPT
-from ._items import ARRAY, BYTES, MAP, SET_TAG, TAG, TEXT, Array, Container, Map, array_of, head, major_of, map_of, parse
-from ._merge import merge
-from ._reading import Reading
+from ._items import ARRAY, BYTES, MAP, SET_TAG, TAG, TEXT, Array, Container, Map, Member, array_of, head, major_of, map_of, parse
+from ._merge import Path, merge, unseen
+from ._reading import Reading, noting
 from ._types import field_types, read_fields
 from ._values import EXACT, decode, encode, encode_exact
 
@@ -32,32 +33,67 @@ _COLLECTIONS = (list, tuple, deque, set, frozenset)
 _LEAVES = {kind: function for kind, function in SCALAR_ENCODERS.items() if kind is not bytes}
 _LEAF_CLASSES = frozenset(_LEAVES)
 
+# With nothing to keep, an entry that has one of these classes shows that its readers take Python's form of it.
+_TAGGED = ("datetime.date", "datetime.datetime", "decimal.Decimal", "uuid.UUID")
+
 
 class StoredForm:
     """Create it before the function of an update runs, because the function may change `value` in place."""
 
     def __init__(self, data: bytes, value: object, wanted: object, reading: Reading) -> None:
+        self._data, self._wanted = data, wanted
         self._start = next((start for start in (EXACT, TYPESCRIPT) if data.startswith(start)), b"")
         self._is_typed = wanted is not Any
         self._read: bytes | None = None
-        with suppress(EncodeError, ValueError):
+        # The classes in a value that has all the stored bytes, and so nothing to keep.
+        self._classes: set[type] | None = None
+        self._lost: list[Path] = []
+        # The result of a merge that has kept something.
+        self._kept: bytes | None = None
+        classes: set[type] = set()
+        with suppress(EncodeError):
+            is_own = not self._start and not reading.has_ignored_fields and encode(value, classes=classes) == data
             # Without a type, a value that Python has written has nothing to keep.
-            if wanted is not Any or self._start or encode(value) != data:
-                self._stored = parse(data, len(self._start))
-                self._read = self._encode(value, reading)
+            if is_own and (not self._is_typed or all(_has_one_form(kind) or name_of(kind) in _TAGGED for kind in classes)):
+                self._classes = classes
+                return
+        self._take_apart(value, reading)
 
     def changed_to(self, value: object) -> bytes | None:
-        """The entry with the changes that lead to `value`, if it has anything to keep. The caller has to read it back."""
+        """The entry with the changes that lead to `value`, unless no merge is needed or possible. The caller has to read it back."""
+        if self._classes is not None and self._is_typed:
+            classes: set[type] = set()
+            with suppress(EncodeError):
+                plain = encode(value, classes=classes)
+                if all(_has_one_form(kind) or kind in self._classes for kind in classes):
+                    return plain
+            # The other classes take their form from the stored items. The function may have changed the first reading.
+            with noting() as reading, suppress(DecodeError):
+                self._take_apart(decode(self._data, self._wanted), reading)
         if self._read is None:
             return None
         with suppress(EncodeError, ValueError):
             result = self._encode(value, None)
-            merged = merge(self._stored, self._read, result)
+            merged = merge(self._stored, self._read, result, self._lost)
             whole = encode_exact(value)[len(EXACT) :] if self._start == EXACT else result
             # An exact form of which nothing remains may no longer be needed.
             if not self._start or merged == self._stored or merged != whole:
-                return self._start + bytes(merged)
+                data = self._start + bytes(merged)
+                self._kept = None if merged == whole else data
+                return data
         return None
+
+    def lost_in(self, data: bytes) -> list[Path]:
+        """The stored data that the reader has not seen, and that the new entry lacks although the function may not have removed it."""
+        # An exact entry is also written whole when its dictionaries become objects, and released programs expect no warning of that.
+        if self._read is None or self._kept in (None, data) or self._start == EXACT:
+            return self._lost
+        return list(unseen(self._stored, self._read))
+
+    def _take_apart(self, value: object, reading: Reading) -> None:
+        with suppress(EncodeError, ValueError):
+            self._stored = parse(self._data, len(self._start))
+            self._read = self._encode(value, reading)
 
     def _encode(self, value: object, reading: Reading | None) -> bytes:
         return _Encoder(self._start == EXACT, reading).item(value, self._stored, 0, is_own=True, is_typed=self._is_typed)
@@ -91,7 +127,8 @@ class _Encoder:
         elif isinstance(value, _COLLECTIONS):
             item = self._collection(parts, like, depth + 1, is_typed)
         else:
-            return encode(_as_rust(parts, major_of(like)) if is_typed else parts)
+            data = encode(_as_rust(parts, major_of(like)) if is_typed else parts)
+            return Member(data) if isinstance(value, enum.Enum) else data
         item.source = value
         return item
 
@@ -179,6 +216,11 @@ class _Encoder:
 def _field_keys(kind: type) -> dict[str, bytes] | None:
     """Nothing unless the class is encoded as a dataclass."""
     return {name: encode_text(name) for name in field_names(kind)} if can_build(kind) and dataclasses.is_dataclass(kind) else None
+
+
+def _has_one_form(kind: type) -> bool:
+    """Whether the class is written in the same way in the place of any stored item."""
+    return _field_keys(kind) is not None or kind in SCALARS or kind in (list, tuple, dict) or issubclass(kind, enum.Enum)
 
 
 def _has_fields(record: Any, fields: dict[str, Any]) -> bool:

@@ -72,22 +72,25 @@ DELETE: Final = Marker.DELETE
 """The function of `Cache.update` returns it to delete the entry."""
 
 
-def encode(value: object, *, canonical: bool = False, met: Counter[type] | None = None) -> bytes:
-    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses and enums."""
+def encode(value: object, *, canonical: bool = False, met: Counter[type] | None = None, classes: set[type] | None = None) -> bytes:
+    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses and enums.
+
+    `classes` collects the classes of the parts that are no scalars.
+    """
 
     def simplify(other: Any) -> object:
         kind: type = type(other)
         if met is not None:
             met[kind] += 1
-        if dataclasses.is_dataclass(kind):
-            fields = {name: getattr(other, name) for name in field_names(kind)}
+        if (names := field_names(kind)) or dataclasses.is_dataclass(kind):
+            fields = {name: getattr(other, name) for name in names}
             return fields | hidden_attributes(other) if canonical else fields
         if isinstance(other, enum.Enum) and not isinstance(other, (Missing, Marker)):
             return other.value
         _refuse(other)
 
     try:
-        return dumps(value, simplify, canonical=canonical, restart=None if met is None else met.clear)
+        return dumps(value, simplify, canonical=canonical, restart=None if met is None else met.clear, classes=classes)
     except Exception as why:
         raise _encode_error(value, why) from why
 
