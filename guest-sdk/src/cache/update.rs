@@ -112,7 +112,7 @@ impl Cache {
             let (old, original) = value.as_deref().map(|stored| self.format.decode_original(stored)).transpose()?.unzip();
             let result = function(old);
             let original = original.flatten().filter(|_| !result.replaces_whole_value());
-            let set = |value| self.format.encode_update(value, original).map(wit::Change::Set);
+            let set = |value| self.format.encode_update(value, original, &self.name).map(wit::Change::Set);
             let (change, expire) = match result.as_change() {
                 Change::Set(value) => (set(value)?, None),
                 Change::SetFor(value, expire) => (set(value)?, Some(expire)),

@@ -1,13 +1,23 @@
 //! How a cache converts its typed values, which depends on whether its serializer is `json`.
 
 use std::any::type_name;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io::Write as _;
 
-use bellwether_cbor::{self as codec, Format, Original};
+use bellwether_cbor::{self as codec, Doubt, Format, Original};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Value, decode_as, encode_error};
 use crate::error::{Error, Result};
+
+/// The most warnings of an instance. Other programs choose the names of the fields.
+const MAX_WARNINGS: usize = 100;
+
+thread_local! {
+    static WARNINGS: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
+}
 
 /// What a cache and its vacancies know about their serializer.
 #[derive(Debug, Clone, Copy)]
@@ -46,14 +56,52 @@ impl ValueFormat {
         self,
         value: &T,
         original: Option<Original<'_>>,
+        cache: &str,
     ) -> Result<Vec<u8>> {
         let whole = self.encode_readable(value)?;
-        Ok(original.and_then(|original| original.merge(&whole, |bytes| self.decode::<T>(bytes).ok())).unwrap_or(whole))
+        let (read, warn) = (|bytes: &[u8]| self.decode::<T>(bytes).ok(), |doubt| warn(cache, &doubt));
+        Ok(original.and_then(|original| original.merge(&whole, read, warn)).unwrap_or(whole))
     }
 
     fn of<T: ?Sized>(self) -> Format {
         // A `Value` would not be read back as the same items, so `json` has to see and refuse it.
         let is_value = type_name::<T>().trim_start_matches('&') == type_name::<Value>();
         if self.is_json && !is_value { Format::Json } else { Format::Cbor }
+    }
+}
+
+/// Writes to the guest's log, once for each cache and field.
+fn warn(cache: &str, doubt: &Doubt) {
+    let line = format!("warning: in the cache {cache:?}, {doubt}\n");
+    if WARNINGS.with_borrow_mut(|logged| logged.len() < MAX_WARNINGS && logged.insert(line.clone())) {
+        // `eprint!` would panic if the log refuses the line.
+        let _ = std::io::stderr().write_all(line.as_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::blocking::Cache;
+
+    #[test]
+    fn update_warns_once_of_each_field_that_it_drops_up_to_a_limit() {
+        #[derive(Serialize, serde::Deserialize)]
+        struct Item {
+            n: u8,
+        }
+        let cache = Cache::open("baskets").unwrap();
+        let lose = |field: &str| {
+            cache.set("a", &[BTreeMap::from([("n", 0), (field, 7)])]).unwrap();
+            cache.update("a", |_: Option<Vec<Item>>| vec![Item { n: 1 }]).unwrap();
+            WARNINGS.with_borrow(|logged| logged.iter().cloned().collect::<Vec<_>>())
+        };
+        assert_eq!(lose("coupon"), lose("coupon"));
+        assert!(matches!(&lose("coupon")[..], [line] if line.contains("\"baskets\"") && line.contains("`[].coupon`")));
+        assert_eq!((0..2 * MAX_WARNINGS).map(|n| lose(&format!("field{n}")).len()).max(), Some(MAX_WARNINGS));
     }
 }

@@ -9,6 +9,7 @@ use serde::de::value::{SeqDeserializer, StrDeserializer, U64Deserializer};
 use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Error as _, Unexpected, Visitor};
 
 use super::quoted_keys::{Key, watch};
+use super::usage::{Names, Usage};
 use super::{Fault, Format, MAX_NESTING, MIXED_KEYS, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED, address, tag_name};
 
 /// Reads the first data item, and returns the bytes after it too. Nothing records the form of a value, so the others are tried if it does not
@@ -17,13 +18,27 @@ use super::{Fault, Format, MAX_NESTING, MIXED_KEYS, RAW_JSON, TAG_ENUM, TAGGED, 
 /// # Errors
 /// If the bytes do not begin with a value of this type.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<(T, &[u8]), Fault> {
+    decode_noting(bytes, format, None)
+}
+
+/// What a type does with the fields of a value. `None` if it cannot read the value.
+pub(super) fn observe<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Option<Usage<'_>> {
+    let usage = Usage::new(bytes);
+    decode_noting::<T>(bytes, format, Some(&usage)).is_ok().then_some(usage)
+}
+
+fn decode_noting<'a, T: DeserializeOwned>(
+    bytes: &'a [u8],
+    format: Format,
+    usage: Option<&Usage<'_>>,
+) -> Result<(T, &'a [u8]), Fault> {
     let [first, second] = Expect::unmixed(format);
-    let (mut result, mut rest) = attempt(bytes, format, first);
+    let (mut result, mut rest) = attempt(bytes, format, first, usage);
     for expect in [second, Expect::Either] {
         if result.is_ok() {
             break;
         }
-        let (other, other_rest) = attempt(bytes, format, expect);
+        let (other, other_rest) = attempt(bytes, format, expect, usage);
         // The attempt that came furthest had the right form, so its error names the real problem.
         if other.is_ok() || other_rest.len() < rest.len() {
             (result, rest) = (other, other_rest);
@@ -34,7 +49,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<(T, &
 
 /// The same for a value that has one form throughout.
 pub(super) fn decode_unmixed<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Option<T> {
-    Expect::unmixed(format).into_iter().find_map(|expect| attempt(bytes, format, expect).0.ok())
+    Expect::unmixed(format).into_iter().find_map(|expect| attempt(bytes, format, expect, None).0.ok())
 }
 
 /// The same for the compact form alone.
@@ -44,9 +59,14 @@ pub(super) fn decode_compact<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Opti
 }
 
 /// Reads a value in one form. If a flattened field could not read keys that are in quotes, it reads the value again without these.
-fn attempt<T: DeserializeOwned>(bytes: &[u8], format: Format, expect: Expect) -> (Result<T, Fault>, &[u8]) {
+fn attempt<'a, T: DeserializeOwned>(
+    bytes: &'a [u8],
+    format: Format,
+    expect: Expect,
+    usage: Option<&Usage<'_>>,
+) -> (Result<T, Fault>, &'a [u8]) {
     let read = |unquoting: Option<&Unquoting>| {
-        let mut reader = Reader::new(bytes, expect, unquoting);
+        let mut reader = Reader { usage, ..Reader::new(bytes, expect, unquoting) };
         (T::deserialize(&mut reader), &bytes[reader.at()..])
     };
     if format == Format::Cbor {
@@ -96,17 +116,17 @@ impl Expect {
 /// The major types of RFC 8949 that decide how an item is read.
 pub(super) const UNSIGNED: u8 = 0;
 pub(super) const NEGATIVE: u8 = 1;
-const BYTES: u8 = 2;
+pub(super) const BYTES: u8 = 2;
 pub(super) const TEXT: u8 = 3;
-const ARRAY: u8 = 4;
-const MAP: u8 = 5;
-const TAG: u8 = 6;
+pub(super) const ARRAY: u8 = 4;
+pub(super) const MAP: u8 = 5;
+pub(super) const TAG: u8 = 6;
 pub(super) const SIMPLE: u8 = 7;
 
 /// Whole items of one byte.
 const NULL: u8 = 0xf6;
 const UNDEFINED: u8 = 0xf7;
-const BREAK: u8 = 0xff;
+pub(super) const BREAK: u8 = 0xff;
 
 struct Reader<'de> {
     rest: &'de [u8],
@@ -116,12 +136,13 @@ struct Reader<'de> {
     key_at: Option<usize>,
     depth: usize,
     unquoting: Option<&'de Unquoting>,
+    usage: Option<&'de Usage<'de>>,
 }
 
 impl<'de> Reader<'de> {
     #[inline]
     fn new(bytes: &'de [u8], expect: Expect, unquoting: Option<&'de Unquoting>) -> Self {
-        Self { rest: bytes, size: bytes.len(), expect, key_at: None, depth: 0, unquoting }
+        Self { rest: bytes, size: bytes.len(), expect, key_at: None, depth: 0, unquoting, usage: None }
     }
 
     #[inline]
@@ -263,7 +284,7 @@ impl<'de> Reader<'de> {
     #[inline]
     fn items<T>(&mut self, left: Option<usize>, read: impl FnOnce(&mut Items<'_, 'de>) -> Result<T, Fault>) -> Result<T, Fault> {
         self.nested(|reader| {
-            let mut items = Items { reader, left };
+            let mut items = Items { reader, left, fields: None };
             let value = read(&mut items)?;
             if items.advance() { Err(too_many()) } else { Ok(value) }
         })
@@ -328,8 +349,6 @@ macro_rules! forward {
     )*};
 }
 
-type Names = &'static [&'static str];
-
 impl<'de> Deserializer<'de> for &mut Reader<'de> {
     type Error = Fault;
 
@@ -340,13 +359,15 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     forward!(scalar: deserialize_unit() deserialize_unit_struct(&'static str));
     forward!(deserialize_f64: deserialize_f32());
     forward!(deserialize_seq: deserialize_tuple(usize) deserialize_tuple_struct(&'static str, usize));
-    forward!(deserialize_map: deserialize_struct(&'static str, Names));
 
     fn is_human_readable(&self) -> bool {
         self.expect == Expect::Text || self.expect == Expect::Either && self.next_is(TEXT)
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        if let Some(usage) = self.usage {
+            usage.note_untyped(self.at());
+        }
         if self.expect == Expect::Either
             && let Some((text, rest)) = address::as_text(self.rest)
             && address::is_buffer(&visitor)
@@ -388,6 +409,9 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        if let Some(usage) = self.usage {
+            usage.note_skipped(self.at());
+        }
         self.skip_tags()?;
         self.deserialize_any(visitor)
     }
@@ -496,6 +520,16 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
+    fn deserialize_struct<V: Visitor<'de>>(self, _: &'static str, fields: Names, visitor: V) -> Result<V::Value, Fault> {
+        match self.untagged_head()? {
+            Header::Map(length) => self.items(length, |items| {
+                items.fields = Some(fields);
+                visitor.visit_map(items)
+            }),
+            other => Err(unexpected(other, &visitor)),
+        }
+    }
+
     fn deserialize_enum<V: Visitor<'de>>(self, name: &'static str, variants: Names, visitor: V) -> Result<V::Value, Fault> {
         if name == TAG_ENUM {
             return self.nested(|reader| visitor.visit_enum(Tagged::read(reader)?));
@@ -526,6 +560,8 @@ struct Items<'a, 'de> {
     reader: &'a mut Reader<'de>,
     /// `None`: until the break.
     left: Option<usize>,
+    /// Those that a struct has declared.
+    fields: Option<Names>,
 }
 
 impl Items<'_, '_> {
@@ -574,6 +610,9 @@ impl<'de> de::MapAccess<'de> for Items<'_, 'de> {
 
     #[inline]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Fault> {
+        if let Some(usage) = self.reader.usage {
+            usage.note_entry(self.reader.key_at, self.reader.at(), self.fields);
+        }
         seed.deserialize(&mut *self.reader)
     }
 
@@ -594,7 +633,7 @@ impl<'a, 'de> Tagged<'a, 'de> {
             Some(Header::Tag(tag)) => Some(tag),
             _ => None,
         };
-        Ok(Self { tag, item: Items { reader, left: Some(1) } })
+        Ok(Self { tag, item: Items { reader, left: Some(1), fields: None } })
     }
 }
 

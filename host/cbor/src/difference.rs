@@ -6,7 +6,7 @@ use std::fmt::{self, Write as _};
 use ciborium_ll::Header;
 
 use super::MAX_NESTING;
-use super::items::{Parts, next_item, put, untagged};
+use super::items::{Parts, put, take_item, untagged};
 
 /// Where a value that was read differs from the one that was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -150,7 +150,7 @@ impl<'a> Comparison<'a> {
 
 /// The items of a container whose head has been read.
 fn items(mut parts: Parts<'_>) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || next_item(&mut parts)).fuse()
+    std::iter::from_fn(move || take_item(&mut parts.0)).fuse()
 }
 
 fn pairs(parts: Parts<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {

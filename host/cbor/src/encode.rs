@@ -17,7 +17,13 @@ pub(super) enum Form {
     Text,
     /// As with `serde_json`: the text form, with map keys as text and bytes as arrays.
     Json,
+    /// The text form, with the tag [`MARK`] before each sequence and each map key that is data. That tells them from tuples and from
+    /// the names of fields. It is only for comparisons.
+    Marked,
 }
+
+/// The tag of [`Form::Marked`]. It has one byte and no meaning in RFC 8949.
+pub(super) const MARK: u64 = 6;
 
 /// Which places of a value are written for serde's buffer.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,10 +48,10 @@ enum Place {
 
 /// Writes a value as one data item.
 pub(super) fn write<T: Serialize + ?Sized>(value: &T, form: Form, buffers: Buffers) -> Result<Encoded, Fault> {
-    let out = Encoded { bytes: Vec::with_capacity(128), has_raw_json: false, beyond_json: false, has_guessed_form: false };
-    let mut writer = Writer { out, form, buffers, place: Place::Plain, has_guessed_form: Cell::new(false), depth: 0 };
+    let out = Encoded { bytes: Vec::with_capacity(128), has_raw_json: false, beyond_json: false, choice: Choice::None };
+    let mut writer = Writer { out, form, buffers, place: Place::Plain, choice: Cell::new(Choice::None), depth: 0 };
     value.serialize(&mut writer)?;
-    Ok(Encoded { has_guessed_form: writer.has_guessed_form.get(), ..writer.out })
+    Ok(Encoded { choice: writer.choice.get(), ..writer.out })
 }
 
 /// A value as CBOR.
@@ -56,8 +62,17 @@ pub struct Encoded {
     pub has_raw_json: bool,
     /// Whether it has byte strings, or map keys that are not text.
     pub(super) beyond_json: bool,
-    /// Whether a type has its text form only because of [`Buffers::Guessed`].
-    pub(super) has_guessed_form: bool,
+    pub(super) choice: Choice,
+}
+
+/// The least certain choice that a writer has made between the forms of a type.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Choice {
+    None,
+    /// A type has its compact form, which serde's buffer could not read.
+    Compact,
+    /// A type has its text form only because of [`Buffers::Guessed`].
+    Guessed,
 }
 
 type Written = Result<(), Fault>;
@@ -68,11 +83,15 @@ struct Writer {
     buffers: Buffers,
     /// That of the present item.
     place: Place,
-    has_guessed_form: Cell<bool>,
+    choice: Cell<Choice>,
     depth: usize,
 }
 
 impl Writer {
+    fn choose(&self, choice: Choice) {
+        self.choice.set(self.choice.get().max(choice));
+    }
+
     #[inline]
     fn head(&mut self, head: Header) -> Written {
         Encoder::from(&mut self.out.bytes).push(head).map_err(Fault::new)
@@ -124,6 +143,9 @@ impl Writer {
     }
 
     fn key<T: Serialize + ?Sized>(&mut self, key: &T, place: Place) -> Written {
+        if self.form == Form::Marked && !is_bare::<T>() {
+            self.head(Header::Tag(MARK))?;
+        }
         let start = self.out.bytes.len();
         self.inner(key, place)?;
         if self.is_text_at(start) {
@@ -131,7 +153,12 @@ impl Writer {
         }
         self.out.beyond_json = true;
         // The buffer does not turn text back into a number. Such a key stays as it is, so that `json` refuses it.
-        if self.form == Form::Json && self.place.max(place) != Place::Buffered { self.quote(start) } else { Ok(()) }
+        match (self.form, self.place.max(place)) {
+            (Form::Json, Place::Buffered) => self.choose(Choice::Compact),
+            (Form::Json, _) => self.quote(start)?,
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Replaces the item at `start` with its text, if it is a number or a boolean.
@@ -163,6 +190,11 @@ impl Writer {
     }
 }
 
+/// Whether serde has passed a name of its own, as a tag or as a flattened field. Data has a size, so its reference holds no length.
+fn is_bare<T: ?Sized>() -> bool {
+    size_of::<&T>() > size_of::<&()>()
+}
+
 macro_rules! widen {
     ($wide:ident: $($method:ident $narrow:ty),*) => {$(
         #[inline]
@@ -187,8 +219,8 @@ impl<'a> Serializer for &'a mut Writer {
     widen!(serialize_u64: serialize_u8 u8, serialize_u16 u16, serialize_u32 u32);
 
     fn is_human_readable(&self) -> bool {
-        if self.place != Place::Plain && self.form == Form::Compact {
-            self.has_guessed_form.set(true);
+        if self.form == Form::Compact {
+            self.choose(if self.place == Place::Plain { Choice::Compact } else { Choice::Guessed });
         }
         self.place != Place::Plain || self.form != Form::Compact
     }
@@ -288,15 +320,18 @@ impl<'a> Serializer for &'a mut Writer {
 
     #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Container<'a>, Fault> {
+        if self.form == Form::Marked {
+            self.head(Header::Tag(MARK))?;
+        }
         self.open(Header::Array(length))
     }
 
     fn serialize_tuple(self, length: usize) -> Result<Container<'a>, Fault> {
-        self.serialize_seq(Some(length))
+        self.open(Header::Array(Some(length)))
     }
 
     fn serialize_tuple_struct(self, _: &'static str, length: usize) -> Result<Container<'a>, Fault> {
-        self.serialize_seq(Some(length))
+        self.serialize_tuple(length)
     }
 
     fn serialize_tuple_variant(
@@ -351,9 +386,7 @@ impl Container<'_> {
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
         let start = self.writer.out.bytes.len();
         self.writer.inner(value, self.place)?;
-        // The fields of a derived type have a size, so only the reference to a tag also holds a length.
-        let is_bare = size_of::<&T>() > size_of::<&()>();
-        if std::mem::take(&mut self.tag_may_follow) && is_bare && self.writer.is_text_at(start) {
+        if std::mem::take(&mut self.tag_may_follow) && is_bare::<T>() && self.writer.is_text_at(start) {
             self.place = Place::Buffered;
         }
         Ok(())

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::decode::{NEGATIVE, SIMPLE, TEXT, UNSIGNED, decode_compact, decode_unmixed};
-use super::encode::{Buffers, Encoded, Form, write};
+use super::encode::{Buffers, Choice, Encoded, Form, write};
 use super::items::Parts;
 use super::{Fault, Format};
 
@@ -18,14 +18,14 @@ use super::{Fault, Format};
 /// If the value's `Serialize` fails, or a reader could not read the value as it is.
 pub fn encode<T: Serialize + ?Sized>(value: &T, format: Format) -> Result<Encoded, Fault> {
     let written = write_compactly(value, format, Buffers::Guessed)?;
-    if !written.has_guessed_form {
+    if written.choice != Choice::Guessed {
         return Ok(written);
     }
     // Where the guess was wrong, a reader has only the item to tell which form it has.
     let (compact, text) = (write(value, Form::Compact, Buffers::Ignored)?, write(value, Form::Text, Buffers::Ignored)?);
     match difference(&compact.bytes, &text.bytes) {
         Some(Difference::Texts) => Ok(written),
-        Some(Difference::Kinds) => write(value, text_form(format), Buffers::Guessed),
+        Some(Difference::Kinds) => Ok(Encoded { choice: Choice::Guessed, ..write(value, text_form(format), Buffers::Guessed)? }),
         None => Err(Fault::new(
             "it uses `flatten` or `tag`, and has a type whose compact and readable forms cannot be told apart: \
              give that type one form, or store the value with `get_or_insert_with`",
@@ -44,7 +44,9 @@ pub fn encode_readable<T: Serialize + DeserializeOwned>(
     read: impl Fn(&[u8]) -> Result<T, Fault>,
 ) -> Result<Encoded, Fault> {
     let compact = write_compactly(value, format, Buffers::Ignored)?;
-    let original = Contents::of(value)?;
+    let is_text_form =
+        compact.choice == Choice::None && (format == Format::Cbor || format == Format::Json && !compact.beyond_json);
+    let original = if is_text_form { Contents::count(&compact.bytes) } else { Contents::of(value)? };
     if decode_unmixed::<T>(&compact.bytes, format).is_some_and(|copy| Contents::of(&copy).is_ok_and(|copy| copy == original)) {
         return Ok(compact);
     }
@@ -86,11 +88,15 @@ struct Contents([usize; 256]);
 
 impl Contents {
     fn of<T: Serialize>(value: &T) -> Result<Self, Fault> {
+        Ok(Self::count(&write(value, Form::Text, Buffers::Ignored)?.bytes))
+    }
+
+    fn count(text_form: &[u8]) -> Self {
         let mut counts = [0; 256];
-        for byte in write(value, Form::Text, Buffers::Ignored)?.bytes {
+        for &byte in text_form {
             counts[usize::from(byte)] += 1;
         }
-        Ok(Self(counts))
+        Self(counts)
     }
 
     fn size(&self) -> usize {

@@ -3,6 +3,7 @@
 use ciborium_ll::{Decoder, Encoder, Header, simple};
 
 use super::TAGGED;
+use super::decode::{ARRAY, BYTES, MAP, SIMPLE, TAG, TEXT};
 
 /// The heads of a value in order, up to the first malformed one. Each comes with its bytes, and those of its string.
 #[derive(Clone)]
@@ -38,14 +39,16 @@ pub(super) struct Container<'a> {
 
 impl<'a> Container<'a> {
     pub(super) fn of(item: &'a [u8]) -> Option<Self> {
-        let mut parts = Parts(untagged(item));
-        let tags = item.get(..item.len() - parts.0.len())?;
-        let is_map = match parts.next()?.0 {
-            Header::Map(_) => true,
-            Header::Array(_) => false,
-            _ => return None,
-        };
-        Some(Self { tags, is_map, items: std::iter::from_fn(|| next_item(&mut parts)).collect() })
+        let mut rest = untagged(item);
+        let tags = item.get(..item.len() - rest.len())?;
+        let (major @ (ARRAY | MAP), length) = take_head(&mut rest)? else { return None };
+        let length = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(8);
+        // A damaged length must not reserve memory.
+        let mut items = Vec::with_capacity(length.saturating_mul(if major == MAP { 2 } else { 1 }).min(rest.len()));
+        while let Some(item) = take_item(&mut rest) {
+            items.push(item);
+        }
+        Some(Self { tags, is_map: major == MAP, items })
     }
 
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
@@ -53,32 +56,63 @@ impl<'a> Container<'a> {
     }
 }
 
-/// `None` at the end of the bytes, or of their container.
-pub(super) fn next_item<'a>(parts: &mut Parts<'a>) -> Option<&'a [u8]> {
-    // How many items are still due: here, and around each open container of unknown length.
-    let (start, mut due, mut outer) = (parts.0, 1_usize, Vec::new());
-    while due > 0 || !outer.is_empty() {
-        due = due.saturating_sub(1);
-        match parts.next()?.0 {
-            Header::Tag(_) => due += 1,
-            Header::Array(Some(length)) => due = due.checked_add(length)?,
-            Header::Map(Some(length)) => due = due.checked_add(length.checked_mul(2)?)?,
-            Header::Array(None) | Header::Map(None) | Header::Bytes(None) | Header::Text(None) => {
-                outer.push(std::mem::take(&mut due));
-            }
-            Header::Break => due = outer.pop()?,
-            _ => {}
-        }
+/// Takes a head off the bytes, and returns its major type and its argument. An unknown length and a break have none.
+///
+/// An update passes each item several times, and a [`Header`] takes several times as long to build.
+#[inline]
+pub(super) fn take_head(rest: &mut &[u8]) -> Option<(u8, Option<u64>)> {
+    fn digits<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+        rest.split_off(..N)?.try_into().ok()
     }
-    start.get(..start.len() - parts.0.len())
+    let first = *rest.split_off_first()?;
+    let argument = match first & 0x1f {
+        n @ ..24 => n.into(),
+        24 => u8::from_be_bytes(digits(rest)?).into(),
+        25 => u16::from_be_bytes(digits(rest)?).into(),
+        26 => u32::from_be_bytes(digits(rest)?).into(),
+        27 => u64::from_be_bytes(digits(rest)?),
+        31 => return Some((first >> 5, None)),
+        _ => return None,
+    };
+    Some((first >> 5, Some(argument)))
 }
 
-pub(super) fn untagged(mut item: &[u8]) -> &[u8] {
-    let mut parts = Parts(item);
-    while let Some((Header::Tag(_), _)) = parts.next() {
-        item = parts.0;
+/// Takes a whole item off the bytes. `None` at their end, or at that of their container.
+#[inline]
+pub(super) fn take_item<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    // How many items are still due: here, and around each open container of unknown length.
+    let (mut rest, mut due, mut outer) = (*bytes, 1_u64, Vec::new());
+    while due > 0 || !outer.is_empty() {
+        due = due.saturating_sub(1);
+        match take_head(&mut rest)? {
+            (BYTES | TEXT, Some(length)) => rest = rest.get(usize::try_from(length).ok()?..)?,
+            (ARRAY, Some(length)) => due = due.checked_add(length)?,
+            (MAP, Some(length)) => due = due.checked_add(length.checked_mul(2)?)?,
+            (TAG, Some(_)) => due += 1,
+            (_, Some(_)) => {}
+            (SIMPLE, None) => due = outer.pop()?,
+            (_, None) => outer.push(std::mem::take(&mut due)),
+        }
     }
+    bytes.split_off(..bytes.len() - rest.len())
+}
+
+#[inline]
+pub(super) fn untagged(mut item: &[u8]) -> &[u8] {
+    while item.first().is_some_and(|first| first >> 5 == TAG) && take_head(&mut item).is_some() {}
     item
+}
+
+/// Whether an item is an array or a map.
+#[inline]
+pub(super) fn is_container(item: &[u8]) -> bool {
+    untagged(item).first().is_some_and(|first| matches!(first >> 5, ARRAY | MAP))
+}
+
+/// Where a part of these bytes begins.
+#[inline]
+pub(super) fn offset(part: &[u8], whole: &[u8]) -> usize {
+    part.as_ptr().addr().wrapping_sub(whole.as_ptr().addr())
 }
 
 pub(super) fn join(tags: &[u8], head: Header, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {

@@ -18,6 +18,7 @@ mod forms;
 mod items;
 mod merge;
 mod quoted_keys;
+mod usage;
 
 pub use decode::decode;
 pub use difference::{Difference, DifferenceKind, difference, loss};
@@ -25,7 +26,7 @@ pub use encode::Encoded;
 pub use exact::{plain_form, split_exact};
 pub use forms::{encode, encode_readable};
 pub use items::{BELOW_I64, restore_tags, special_items, tag_name};
-pub use merge::Original;
+pub use merge::{Doubt, Original};
 
 /// What a cache stores its values as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

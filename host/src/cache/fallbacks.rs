@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bellwether_cbor::Doubt;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
@@ -38,6 +39,8 @@ pub(super) struct Warnings {
     late: RateLimit,
     overdue: RateLimit,
     expired: RateLimit,
+    /// The caches and fields of which the log has said that an update drops them.
+    lost_fields: OncePerName,
     pub(super) long_waits: MentionedNames,
     /// The buckets of which the log has said that they leave out a compressor.
     #[cfg(any(test, feature = "component"))]
@@ -128,6 +131,13 @@ impl Cache {
         Fallback::ExpiredClaim.count();
         if let Some(claims) = self.inner.warnings.expired.record() {
             tracing::warn!(tenant = self.tenant(), cache = self.name(), claims, why, "a claim has expired, so {effect}");
+        }
+    }
+
+    pub(super) fn warn_of_lost_field(&self, doubt: &Doubt) {
+        let (tenant, cache) = (self.tenant(), self.name());
+        if self.inner.warnings.lost_fields.is_first(&format!("{cache} {doubt}")) {
+            tracing::warn!(tenant, cache, "{doubt}");
         }
     }
 

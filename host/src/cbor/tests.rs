@@ -9,6 +9,7 @@ use crate::error::{CborFault, Invalid};
 mod differences;
 mod items;
 mod shapes;
+mod updates;
 
 pub(crate) use items::{Item, item, jsonable};
 

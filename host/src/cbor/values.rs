@@ -1,6 +1,6 @@
 //! How a cache converts its typed values, which depends on its serializer.
 
-use bellwether_cbor::{self as codec, Encoded, Format, Original};
+use bellwether_cbor::{self as codec, Doubt, Encoded, Format, Original};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -47,9 +47,10 @@ impl ValueFormat {
         self,
         value: &T,
         original: Option<Original<'_>>,
+        warn: impl FnOnce(Doubt),
     ) -> Result<Vec<u8>, Invalid> {
         let whole = self.write_readable(value)?;
-        Ok(original.and_then(|original| original.merge(&whole, |bytes| self.read::<T>(bytes).ok())).unwrap_or(whole))
+        Ok(original.and_then(|original| original.merge(&whole, |bytes| self.read::<T>(bytes).ok(), warn)).unwrap_or(whole))
     }
 
     fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, codec::Fault> {

@@ -148,6 +148,21 @@ async fn update_keeps_what_it_has_not_changed() {
 }
 
 #[tokio::test]
+async fn update_warns_once_of_a_field_that_it_drops() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Item {
+        n: u8,
+    }
+    let (log, cache) = (crate::telemetry::test_log::TestLog::install(), cache());
+    for key in ["a", "b", "c"] {
+        cache.set(key, &serde_json::json!([{"n": 0, "coupon": "secret"}]), None).await.unwrap();
+        cache.update(key, |_: Option<Vec<Item>>| vec![Item { n: 1 }]).await.unwrap();
+    }
+    let lines = log.take("an update drops");
+    assert!(matches!(&lines[..], [line] if line.contains("`[].coupon`") && !line.contains("secret")), "{lines:?}");
+}
+
+#[tokio::test]
 async fn update_beside_raw_json_keeps_only_the_ignored_fields() {
     #[derive(serde::Serialize, serde::Deserialize)]
     struct Event {

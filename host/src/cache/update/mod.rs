@@ -223,7 +223,8 @@ impl Cache {
         let (value, original) = stored.map(|stored| format.read_original(stored)).transpose()?.unzip();
         let result = function(value);
         let original = original.flatten().filter(|_| !result.replaces_whole_value());
-        let set = |value| format.write_update(value, original).map(|bytes| CborChange::Set(bytes.into()));
+        let warn = |doubt| self.warn_of_lost_field(&doubt);
+        let set = |value| format.write_update(value, original, warn).map(|bytes| CborChange::Set(bytes.into()));
         let (change, expire) = match result.as_change() {
             Change::Set(value) => (set(value)?, None),
             Change::SetFor(value, expire) => (set(value)?, Some(expire)),
