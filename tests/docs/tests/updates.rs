@@ -355,3 +355,130 @@ fn update_with_replace_keeps_nothing_of_the_old_value() {
         assert_eq!(client.get::<Value>(), to_value(new()).unwrap());
     }
 }
+
+/// The rows of `wit/updates.json`, which the SDKs for Python and TypeScript run too.
+mod shared_examples {
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        id: u32,
+        n: u32,
+    }
+
+    const ADDED: Item = Item { id: 9, n: 0 };
+
+    #[derive(Serialize, Deserialize)]
+    struct Nested {
+        n: u32,
+        item: Item,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Items<T> {
+        n: u32,
+        items: T,
+    }
+
+    type List = Items<Vec<Item>>;
+    type Map = Items<HashMap<String, Item>>;
+
+    #[derive(Serialize, Deserialize)]
+    struct Defaults {
+        n: u32,
+        #[serde(default = "guest")]
+        role: String,
+    }
+
+    fn guest() -> String {
+        "guest".into()
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Renamed {
+        #[serde(alias = "count")]
+        n: u32,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Account {
+        n: u32,
+        plan: Plan,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Plan {
+        Pro,
+        #[serde(other)]
+        Free,
+    }
+
+    macro_rules! wide {
+        ($($field:ident)*) => {
+            #[derive(Serialize, Deserialize)]
+            #[allow(dead_code, reason = "these fields are read and not written")]
+            struct Wide {
+                id: u32,
+                $(#[serde(default, skip_serializing)] $field: Option<u32>,)*
+            }
+        };
+    }
+
+    wide! {
+        a0 a1 a2 a3 a4 a5 a6 a7 a8 a9 a10 a11 a12 a13 a14 a15 a16 a17 a18 a19
+        a20 a21 a22 a23 a24 a25 a26 a27 a28 a29 a30 a31 a32 a33 a34 a35 a36 a37 a38 a39
+    }
+
+    /// Returns false for a type or a change that it does not know.
+    fn update(client: &Client, kind: &str, change: &str) -> bool {
+        match (kind, change) {
+            ("Item", "none") => client.update(|_: &mut Item| {}),
+            ("Item", "count") => client.update(|item: &mut Item| item.n += 1),
+            ("Nested", "count") => client.update(|nested: &mut Nested| nested.n += 1),
+            ("Nested", "count-item") => client.update(|nested: &mut Nested| nested.item.n += 1),
+            ("List", "count") => client.update(|list: &mut List| list.n += 1),
+            ("List", "count-first") => client.update(|list: &mut List| list.items[0].n += 1),
+            ("List", "remove-first") => client.update(|list: &mut List| _ = list.items.remove(0)),
+            ("List", "reverse") => client.update(|list: &mut List| list.items.reverse()),
+            ("List", "add") => client.update(|list: &mut List| list.items.push(ADDED)),
+            ("Map", "count") => client.update(|map: &mut Map| map.n += 1),
+            ("Map", "count-first") => client.update(|map: &mut Map| map.items.get_mut("a").unwrap().n += 1),
+            ("Map", "remove-first") => client.update(|map: &mut Map| _ = map.items.remove("a")),
+            ("Map", "add") => client.update(|map: &mut Map| _ = map.items.insert("z".into(), ADDED)),
+            ("Defaults", "none") => client.update(|_: &mut Defaults| {}),
+            ("Defaults", "count") => client.update(|defaults: &mut Defaults| defaults.n += 1),
+            ("Renamed", "count") => client.update(|renamed: &mut Renamed| renamed.n += 1),
+            ("Account", "count") => client.update(|account: &mut Account| account.n += 1),
+            ("Account", "upgrade") => client.update(|account: &mut Account| account.plan = Plan::Pro),
+            ("WideList", "count") => client.update(|list: &mut Items<Vec<Wide>>| list.n += 1),
+            _ => return false,
+        }
+        true
+    }
+
+    fn repeated(value: &Value, repeat: Option<u64>) -> Value {
+        let mut value = value.clone();
+        if let Some(copies) = repeat {
+            let item = value["items"][0].to_string();
+            let copy = |index: u64| serde_json::from_str::<Value>(&item.replace("\"#\"", &index.to_string())).unwrap();
+            value["items"] = (0..copies).map(copy).collect();
+        }
+        value
+    }
+
+    #[test]
+    fn update_keeps_what_the_shared_examples_state() {
+        let examples: Value = serde_json::from_str(include_str!("../../../wit/updates.json")).unwrap();
+        for client in Client::all() {
+            for row in examples["rows"].as_array().unwrap() {
+                let ([name, kind, change], repeat) =
+                    (["name", "type", "change"].map(|key| row[key].as_str().unwrap()), row["repeat"].as_u64());
+                client.set(&repeated(&row["stored"], repeat));
+                assert!(update(&client, kind, change), "{name}: add its type and its change to this test");
+                let (found, expected) = (client.get::<Value>(), repeated(row.get("rust").unwrap_or(&row["result"]), repeat));
+                assert!(found == expected, "{name}: {:.300}", found.to_string());
+            }
+        }
+    }
+}
