@@ -67,6 +67,7 @@ impl fmt::Display for Cost {
     }
 }
 
-fn process_time() -> Result<Duration> {
+/// The processor time of all threads of this process.
+pub(crate) fn process_time() -> Result<Duration> {
     Ok(clock_gettime(ClockId::ProcessCPUTime).try_into()?)
 }

@@ -32,6 +32,7 @@ mod outage;
 mod soft;
 mod sweep;
 pub(crate) mod update;
+mod update_codec;
 
 const KEY: &str = "document";
 const TASKS: usize = 64;
@@ -48,6 +49,7 @@ pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow
     compute_many::run(url, rounds, report).await?;
     many::run(url, rounds, report).await?;
     update::run(url, rounds, report).await?;
+    update_codec::run(rounds, report)?;
     distant::run(rounds, report).await?;
     near::run(url, rounds, report).await?;
     entry::overhead(url, report).await?;
