@@ -65,25 +65,20 @@ impl<'a> Original<'a> {
         // Python's exact form cannot have plain items in the place of its classes.
         let (start, stored) = self.stored.strip_prefix(TYPESCRIPT).map_or((&[][..], &*plain), |content| (TYPESCRIPT, content));
         let needs_json = LazyCell::new(|| self.format != Format::Cbor && decode::<T>(&plain, self.format).is_err());
-        let read = |bytes: &[u8]| if start.is_empty() { read(bytes) } else { read(&[start, bytes].concat()) };
         let reader = Reader {
-            accepts: &|bytes| read(bytes).is_some(),
+            accepts: &|bytes| if start.is_empty() { read(bytes) } else { read(&[start, bytes].concat()) }.is_some(),
             observe: &|bytes| observe::<T>(bytes, self.format),
             read_back: &|bytes| Some(write(&read(bytes)?, Form::Marked, Buffers::Ignored).ok()?.bytes),
             needs_json: &|| *needs_json,
         };
-        let (merged, doubt) = merge(&reader, stored, &self.before, after);
+        let (merged, doubt) = merge(&reader, start, stored, &self.before, after);
         doubt.map(warn);
-        merged.map(|merged| match start {
-            _ if merged == stored => self.stored.to_vec(),
-            [] => merged,
-            _ => [start, &merged].concat(),
-        })
+        merged.map(|merged| if merged.strip_prefix(start) == Some(stored) { self.stored.to_vec() } else { merged })
     }
 }
 
-/// The part that does not depend on the type, and is therefore compiled only once.
-fn merge(reader: &Reader<'_>, stored: &[u8], before: &[u8], after: &[u8]) -> (Option<Vec<u8>>, Option<Doubt>) {
+/// The part that does not depend on the type, and is therefore compiled only once. The result begins with `start`.
+fn merge(reader: &Reader<'_>, start: &[u8], stored: &[u8], before: &[u8], after: &[u8]) -> (Option<Vec<u8>>, Option<Doubt>) {
     let (mut verdicts, wanted) = (Verdicts::new(reader, stored), LazyCell::new(|| (reader.read_back)(after)));
     let is_same = |merged: &[u8]| {
         let (Some(wanted), Some(found)) = (&*wanted, (reader.read_back)(merged)) else { return false };
@@ -95,10 +90,10 @@ fn merge(reader: &Reader<'_>, stored: &[u8], before: &[u8], after: &[u8]) -> (Op
         let mut later = Verdicts::new(reader, &merged.bytes);
         let is_still_ignored = before == after || later.are_ignored(merged.kept());
         let pruned = (!is_still_ignored).then(|| Merged::of(keep, &mut later, after, after).bytes);
-        let result = pruned.as_ref().unwrap_or(&merged.bytes);
-        if result == after || is_same(result) {
+        let result = [start, pruned.as_ref().unwrap_or(&merged.bytes)].concat();
+        if result == after || is_same(&result) {
             let doubt = Doubt::find(&mut verdicts, &merged.given_up).or_else(|| Doubt::find(&mut later, &[]));
-            return (Some(pruned.unwrap_or(merged.bytes)), doubt);
+            return (Some(result), doubt);
         }
     }
     (None, Doubt::find(&mut verdicts, &[GivenUp { cause: Cause::ReadsDifferently, stored: vec![stored], before }]))

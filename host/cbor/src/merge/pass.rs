@@ -205,6 +205,7 @@ impl<'a> Pass<'a, '_> {
         }
         // Only its stored form shows in the result that a guess was wrong.
         let keeps_forms = self.keep != Keep::IgnoredFields;
+        // Then nothing is unknown, and each item only has to get its stored order back.
         let is_in_place = keeps_forms
             && stored.items.len() == before.items.len()
             && stored.items.iter().zip(&before.items).all(|(kept, old)| is_reordered(kept, old));
@@ -232,7 +233,7 @@ impl<'a> Pass<'a, '_> {
         }
         if is_as_stored {
             self.restore_order(start, first_kept, &stored.items, origins.into_iter().flatten());
-        } else if origins.contains(&None) {
+        } else if !is_in_place && origins.contains(&None) {
             let used: QuickSet<_> = origins.iter().flatten().map(|item| item.as_ptr()).collect();
             let stored = stored.items.iter().copied().filter(|item| !used.contains(&item.as_ptr())).collect();
             self.out.given_up.push(GivenUp { cause: Cause::Unpaired, stored, before: written });
