@@ -105,7 +105,7 @@ impl Cases<'_> {
         self.own("map-of-sets-changed", &rooms, |rooms| rooms.values_mut().for_each(|members| _ = members.insert(u32::MAX)))?;
         let rooms: Vec<_> = ids.map(room).collect();
         self.own("list-of-sets", &rooms, |_| {})?;
-        self.own("list-of-sets-changed", &rooms, |rooms| _ = rooms.pop())
+        self.own("list-of-sets-changed", &rooms, |rooms| rooms.iter_mut().step_by(50).for_each(|room| room.id += 1))
     }
 
     fn unknown_fields(&mut self) -> Result<()> {
