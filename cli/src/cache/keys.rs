@@ -7,7 +7,7 @@ use bellwether::clock::millis;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::formats;
+use super::{eviction, formats};
 use crate::failure::Failure;
 use crate::owner::Owner;
 use crate::settings::Settings;
@@ -57,6 +57,7 @@ pub(super) struct Keys {
 pub(super) async fn keys(settings: &Settings, command: &Keys) -> Result<u8, Failure> {
     let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
     let cache = owned.open()?;
+    eviction::warn(&owned.runtime).await;
     let (found, lifetimes) = cache.list_with_lifetimes(&command.pattern, command.limit).await?;
     let described = found.entries.iter().filter(|_| command.json || command.long).map(|entry| entry.stored.clone());
     let formats = owned.inventory().formats_of(&described.collect::<Vec<_>>()).await?;

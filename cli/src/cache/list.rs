@@ -6,7 +6,7 @@ use bellwether::cache::{EntryGroup, EntryState, Inventory, StoredCache};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{MAX_NOTES, formats};
+use super::{MAX_NOTES, eviction, formats};
 use crate::failure::Failure;
 use crate::output;
 use crate::owner::Owner;
@@ -40,7 +40,8 @@ pub(super) struct List {
 
 /// Performs [`List`].
 pub(super) async fn list(settings: &Settings, command: &List) -> Result<u8, Failure> {
-    let (_runtime, inventory) = command.owner.inventory(settings, &command.stages).await?;
+    let (runtime, inventory) = command.owner.inventory(settings, &command.stages).await?;
+    eviction::warn(&runtime).await;
     let caches = command.cache.as_deref().into_iter().fold(inventory, Inventory::only_cache).list().await?;
     if command.json {
         return output::json(&json!({ "caches": caches.iter().map(object).collect::<Vec<_>>() })).map(|()| 0);

@@ -9,6 +9,7 @@ use crate::settings::Settings;
 use crate::stages::Stages;
 use crate::{encryption, entry, http_cache, output, prompt, tune};
 
+pub(crate) mod eviction;
 mod formats;
 mod keys;
 mod list;

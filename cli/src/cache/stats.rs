@@ -6,7 +6,7 @@ use bellwether::cache::{EntryGroup, EntryState, KeyId, Stats};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::formats;
+use super::{eviction, formats};
 use crate::failure::Failure;
 use crate::output;
 use crate::owner::Owner;
@@ -50,6 +50,7 @@ pub(super) struct ShowStats {
 pub(super) async fn stats(settings: &Settings, command: &ShowStats) -> Result<u8, Failure> {
     let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
     let cache = owned.open()?;
+    eviction::warn(&owned.runtime).await;
     let sample = if command.full { u64::MAX } else { command.sample };
     let (stats, key_ids) = cache.stats_with_key_ids(sample).await?;
     let groups: Vec<_> = owned.inventory().list_sample(sample).await?.into_iter().flat_map(|cache| cache.groups).collect();

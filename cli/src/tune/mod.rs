@@ -14,6 +14,7 @@ use self::dictionary::Dictionary;
 use self::report::Report;
 use self::sample::Sample;
 use self::trial::{Candidate, Trial};
+use crate::cache::eviction;
 use crate::failure::{Failure, status};
 use crate::output;
 use crate::owner::Owner;
@@ -88,10 +89,12 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
     }
     let given = options.stages.with_components(options.tried.iter().cloned());
     let owned = options.owner.cache(settings, &options.cache, &given).await?;
+    eviction::warn(&owned.runtime).await;
     let http = http_cache(settings, &owned.caches, &options.cache).await?;
     let is_http = http.is_some();
     let cache = http.map_or_else(|| owned.open(), Ok)?;
-    let sample = Sample::take(&cache, &*owned.runtime.store(), options.sample as usize).await?;
+    let store = owned.runtime.store();
+    let sample = Sample::take(&cache, &*store.untouching_store().unwrap_or(store), options.sample as usize).await?;
     check_size(&cache, &sample)?;
 
     let mut registry = owned.runtime.caches().stages().clone();

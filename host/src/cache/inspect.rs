@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join;
 
+use super::budget::metered_store::MeteredStore;
 use super::metrics::Operation;
 use super::{Cache, Key, Ttl};
 use crate::envelope::{EntryHeader, EntryOrigin, KeyId, has_no_value, key_id};
@@ -146,12 +147,12 @@ impl Cache {
     /// As [`Cache::get_cbor`].
     pub async fn peek_cbor(&self, key: &str, content: Option<&[u8]>) -> Result<Option<Peeked>, Error> {
         let key = Key::new(key, self.parse_content(content)?);
-        let peek = async { self.peek_stored(&self.stored_key(key.parts()).await?).await };
+        let peek = async { self.peek_stored(&self.inner.store, &self.stored_key(key.parts()).await?).await };
         self.timed(Operation::Get, peek).await
     }
 
     /// [`Cache::peek_cbor`] for an entry from [`Cache::list`], whose key and content need not be known. `None` also for an entry of
-    /// another cache.
+    /// another cache. Like the listing, the read does not count as a use of the entry when a server chooses what to evict.
     ///
     /// # Errors
     /// As [`Cache::get_cbor`].
@@ -160,13 +161,13 @@ impl Cache {
         if !entry.stored.strip_prefix(&pipeline.key_prefix).is_some_and(|rest| is_entry(rest) && pipeline.owns(rest)) {
             return Ok(None);
         }
-        self.timed(Operation::Get, self.peek_stored(&entry.stored)).await
+        self.timed(Operation::Get, self.peek_stored(&self.inner.store.untouching(), &entry.stored)).await
     }
 
-    async fn peek_stored(&self, key: &str) -> Result<Option<Peeked>, Error> {
-        let stored = self.inner.store.get(key).await?.filter(|stored| !has_no_value(stored));
+    async fn peek_stored(&self, store: &MeteredStore, key: &str) -> Result<Option<Peeked>, Error> {
+        let stored = store.get(key).await?.filter(|stored| !has_no_value(stored));
         let valid = match stored {
-            Some(stored) if self.is_invalidated(&stored).await? => None,
+            Some(stored) if self.is_invalidated_at(store, &stored).await? => None,
             stored => stored,
         };
         let Some(stored) = valid else {

@@ -193,7 +193,13 @@ impl Cache {
 
     /// Whether an entry was invalidated by a tag.
     pub(super) async fn is_invalidated(&self, stored: &[u8]) -> Result<bool, Error> {
-        if self.has_envelope() { self.any_invalidated(&tags(stored)).await } else { Ok(false) }
+        self.is_invalidated_at(&self.inner.store, stored).await
+    }
+
+    pub(super) async fn is_invalidated_at(&self, store: &MeteredStore, stored: &[u8]) -> Result<bool, Error> {
+        let tags = if self.has_envelope() { tags(stored) } else { Vec::new() };
+        let states = self.tag_states(store, &tags).await?;
+        Ok(!tags.iter().all(|tag| states.is_current(tag)))
     }
 
     /// Whether one of these tags has another generation by now.

@@ -12,6 +12,7 @@
 //! - Times to live run on the store's clock.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -92,6 +93,18 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
         let _ = (key, patience);
         Box::pin(std::future::ready(None))
+    }
+
+    /// The same store for the reads of a scan, whose requests do not count as uses of their keys when a server chooses what to evict.
+    /// `None`: use this store.
+    fn untouching_store(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
+
+    /// The eviction policy of a server on which those requests count nevertheless. The store logs a warning with it at the first scan
+    /// that reads entries, unless this was called before.
+    fn eviction_by_scans(&self) -> Reply<'_, Option<String>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// How long a reply may take. An acquire ends at most this long after its time limit. `None`: it waits for each answer.

@@ -230,7 +230,7 @@ impl Store for UnreliableStore {
         self.inner.has_restarted_since(key, time)
     }
 
-    // `renewal_store` is not passed on: renewals through another store would escape the faults.
+    // `renewal_store` and `untouching_store` are not passed on: requests through another store would escape the faults.
     fn renewal_runtime(&self, holder: &Handle) -> Handle {
         self.inner.renewal_runtime(holder)
     }

@@ -71,6 +71,11 @@ impl MeteredStore {
         Self { is_prepaid: true, ..self.clone() }
     }
 
+    /// The same store for the reads of a scan, which do not change what a server evicts.
+    pub(in crate::cache) fn untouching(&self) -> Self {
+        Self { free: self.free.untouching_store().unwrap_or_else(|| Arc::clone(&self.free)), ..self.clone() }
+    }
+
     /// The same store for a guest, whose requests wait for their turn. Native code could leave futures that have all turns
     /// unpolled, and then wait for ever itself. The calls of guests are always polled.
     pub(in crate::cache) fn taking_turns(self) -> Self {

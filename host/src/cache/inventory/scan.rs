@@ -93,6 +93,7 @@ impl<'a, C: Send + 'a> Scan<'a, C> {
 
 /// Reads `size` bytes of each entry, and more of those whose header is longer. `None` for one that is gone.
 pub(super) async fn read_heads(store: &MeteredStore, keys: &[String], size: usize) -> Result<Vec<Option<Head>>, Error> {
+    let store = store.untouching();
     let head = |start: Option<Bytes>, asked: usize| {
         let bytes = start?;
         let stated = payload_range(&bytes).filter(|_| bytes.len() == asked).map_or(0, |payload| payload.end);

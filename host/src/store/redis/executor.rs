@@ -17,7 +17,7 @@ use super::scripts::repetition::Repetition;
 use super::scripts::request::Request;
 use super::server::{Server, WriteAdmission};
 use super::topology::{RetryAction, Topology};
-use super::{metrics, proxy};
+use super::{metrics, no_touch, proxy};
 use crate::util::lock;
 
 /// The shortest and the longest pause before a server that cannot serve for the moment is asked again; doubled each time.
@@ -45,6 +45,8 @@ pub(super) struct Executor {
     timeout: Duration,
     /// The last server at which the holder of a claim had to wait. In a cluster, one node can have the tag of all entries.
     congested: Mutex<Weak<Server>>,
+    /// Whether its requests count as uses of their keys: see [`no_touch`].
+    touches: bool,
 }
 
 /// A request without a final answer.
@@ -89,7 +91,12 @@ enum Unsent {
 impl Executor {
     /// An executor for the servers of `topology`. A request may take `timeout`.
     pub(super) fn new(topology: Topology, timeout: Duration) -> Self {
-        Self { path: topology.path(), topology, timeout, congested: Mutex::default() }
+        Self { path: topology.path(), topology, timeout, congested: Mutex::default(), touches: true }
+    }
+
+    /// The same for requests that do not count as uses of their keys, where the servers allow that.
+    pub(super) fn untouching(self) -> Self {
+        Self { touches: false, ..self }
     }
 
     /// Fails if requests for this key would fail at once because the server is known to be down. Without a key, it checks a server
@@ -123,7 +130,7 @@ impl Executor {
         let owner = self.topology.owner(request.key());
         let (_turn, begun) = self.turn(&owner, request, 1).await?;
         let effect = request.effect();
-        let is_usual = !effect.can_be_paused || owner.admit_write(begun) == WriteAdmission::Sent;
+        let is_usual = self.touches && (!effect.can_be_paused || owner.admit_write(begun) == WriteAdmission::Sent);
         let path = self.path_of(request, &owner);
         let rest = {
             let live =
@@ -314,10 +321,10 @@ impl Executor {
         if group.is_empty() {
             return;
         }
-        let loads = loads(&group);
-        let replies = match live.ask_all(&server, &pipeline(&group, &loads), effect).await {
+        let (loads, is_untouching) = (loads(&group), !self.touches && live.may_have_no_touch());
+        let replies = match live.ask_all(&server, &pipeline(&group, &loads, is_untouching), effect).await {
             Ok(replies) => {
-                let mut replies = replies.into_iter();
+                let mut replies = if is_untouching { no_touch::without_switches(&live, replies) } else { replies }.into_iter();
                 // The replies to `SCRIPT LOAD` and `ASKING` come first. If a script was not loaded, its request tells.
                 let own = |(pending, loads): (&&mut Pending<'_>, bool)| {
                     let reply = replies.nth(usize::from(loads) + usize::from(pending.asking));
@@ -518,8 +525,11 @@ fn loads(group: &[&mut Pending<'_>]) -> Vec<bool> {
     loads.collect()
 }
 
-fn pipeline(group: &[&mut Pending<'_>], loads: &[bool]) -> Pipeline {
+fn pipeline(group: &[&mut Pending<'_>], loads: &[bool], is_untouching: bool) -> Pipeline {
     let mut commands = Pipeline::with_capacity(group.len());
+    if is_untouching {
+        commands.add_command(no_touch::switch(true));
+    }
     for (pending, loads) in group.iter().zip(loads) {
         if let (true, Some(script)) = (*loads, pending.request.script()) {
             commands.cmd("SCRIPT").arg("LOAD").arg(script.source());
@@ -532,6 +542,9 @@ fn pipeline(group: &[&mut Pending<'_>], loads: &[bool]) -> Pipeline {
             (ScriptDelivery::Source, Some(script)) => with_source(&command, script.source()),
             _ => command,
         });
+    }
+    if is_untouching {
+        commands.add_command(no_touch::switch(false));
     }
     commands
 }

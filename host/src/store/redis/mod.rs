@@ -23,7 +23,9 @@ mod connection;
 mod entries;
 mod executor;
 mod locks;
+mod memory_policy;
 pub mod metrics;
+mod no_touch;
 mod proxy;
 mod scripts;
 mod sentinel;
@@ -39,6 +41,7 @@ use connection::request_error::{RequestError, integer, unexpected_reply};
 use entries::tracking::Tracker;
 use executor::Executor;
 use locks::batching::Batching;
+use no_touch::TouchWarning;
 use scripts::request::{self, Request, Waiter};
 use subscribe::Subscriptions;
 use topology::Topology;
@@ -64,6 +67,10 @@ pub struct RedisStore {
     has_shards: AtomicBool,
     /// The same store over the connections for renewals, which are opened when the first one is due.
     renewals: Option<Box<RedisStore>>,
+    /// The same store over the same connections, for the reads of scans.
+    untouching: Option<Arc<RedisStore>>,
+    /// Only that store has one.
+    touch_warning: Option<TouchWarning>,
 }
 
 impl RedisStore {
@@ -85,8 +92,14 @@ impl RedisStore {
             Kind::Server | Kind::Sentinel { .. } => Topology::One(Primary::new(connector, response_timeout)),
             Kind::Cluster => Topology::Many(Cluster::new(&connector, address.endpoints.clone(), response_timeout)),
         };
-        let renewals = Self::unconnected(topology.over(Path::Renewals), address, &builder.options)?;
-        let store = Self { renewals: Some(Box::new(renewals)), ..Self::unconnected(topology, address, &builder.options)? };
+        let executor = |path| Executor::new(topology.over(path), response_timeout);
+        let renewals = Self::unconnected(executor(Path::Renewals), address)?;
+        let untouching = Self::unconnected(executor(Path::Shared).untouching(), address)?;
+        let store = Self {
+            renewals: Some(Box::new(renewals)),
+            untouching: Some(Arc::new(Self { touch_warning: Some(TouchWarning::default()), ..untouching })),
+            ..Self::unconnected(executor(Path::Shared), address)?
+        };
         let deadline = Instant::now() + connect_timeout;
         let reached = match store.executor.topology() {
             Topology::One(primary) => primary.server.connect(Path::Shared, deadline).await.map(drop),
@@ -101,15 +114,14 @@ impl RedisStore {
     }
 
     /// A store that connects when it is used.
-    fn unconnected(topology: Topology, address: &RedisAddress, options: &StoreOptions) -> Result<Self, Error> {
-        let shown = address.to_string();
+    fn unconnected(executor: Executor, address: &RedisAddress) -> Result<Self, Error> {
+        let (shown, topology, timeout) = (address.to_string(), executor.topology(), executor.timeout());
         // The sign tells scripts that this client understands `call_next`.
         let client = format!("{}+", Token::random()?.as_str());
         let for_locks = if topology.path() == Path::Shared { topology.over(Path::Locks) } else { topology.clone() };
-        let replicas = RedisReplicas::new(shown.clone(), for_locks, options.response_timeout);
-        let tracker = Tracker::new(topology.clone(), options.response_timeout);
-        let clock = ServerClock::new(topology.clone(), options.response_timeout);
-        let executor = Executor::new(topology, options.response_timeout);
+        let replicas = RedisReplicas::new(shown.clone(), for_locks, timeout);
+        let tracker = Tracker::new(topology.clone(), timeout);
+        let clock = ServerClock::new(topology.clone(), timeout);
         let executor = Arc::new(executor);
         let subscriptions = Subscriptions::new(Arc::clone(&executor));
         let (batching, eviction_checked) = (Arc::new(Batching::new(Arc::clone(&executor))), Arc::default());
@@ -125,7 +137,21 @@ impl RedisStore {
             eviction_checked,
             has_shards: AtomicBool::new(false),
             renewals: None,
+            untouching: None,
+            touch_warning: None,
         })
+    }
+
+    fn untouching(&self) -> &Self {
+        self.untouching.as_deref().unwrap_or(self)
+    }
+
+    /// For the reads of a scan. It checks the servers once.
+    async fn warn_of_touches(&self) {
+        if let Some(warning) = &self.touch_warning {
+            // Boxed, because nearly all calls do not need it.
+            Box::pin(warning.log_once(&self.executor, &self.address)).await;
+        }
     }
 
     /// The store with the connections for renewals, unless only the shared one leads to the server of this key.
@@ -224,6 +250,18 @@ impl Store for RedisStore {
 
     fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
         self.renewal_path(key, patience).map(|store| store.map(|store| store as &dyn Store)).boxed()
+    }
+
+    fn untouching_store(&self) -> Option<Arc<dyn Store>> {
+        self.untouching.clone().map(|store| store as Arc<dyn Store>)
+    }
+
+    fn eviction_by_scans(&self) -> Reply<'_, Option<String>> {
+        async move {
+            let Self { executor, touch_warning: Some(warning), .. } = self.untouching() else { return Ok(None) };
+            warning.policy(executor).await.map_err(|fault| self.error(fault, ""))
+        }
+        .boxed()
     }
 
     fn response_timeout(&self) -> Option<Duration> {

@@ -14,6 +14,7 @@ use bellwether_tests::{Server, ServerOptions, until};
 use tokio::time::{Instant, sleep};
 
 mod eviction;
+mod no_touch;
 mod shards;
 
 const SECOND: Duration = Duration::from_secs(1);

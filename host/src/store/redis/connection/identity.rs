@@ -17,6 +17,8 @@ pub(crate) struct Identity {
     pub(crate) run_id: Option<String>,
     pub(crate) uptime: Option<Duration>,
     pub(crate) is_replica: bool,
+    /// Whether its version has `CLIENT NO-TOUCH`. That of a proxy does not count, because its clients may share connections.
+    pub(crate) has_no_touch: bool,
     /// The address that the connection goes to, and all that its name had. A Unix socket has none.
     pub(crate) peer: Option<SocketAddr>,
     pub(crate) addresses: Vec<SocketAddr>,
@@ -57,6 +59,7 @@ impl Identity {
             run_id: field("run_id").map(str::to_owned),
             uptime: field("uptime_in_seconds").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs),
             is_replica,
+            has_no_touch: version(hello) >= Some((7, 2)),
             ..Self::default()
         })
     }
@@ -85,6 +88,12 @@ impl Identity {
 /// Whether the reply to `HELLO` is that of a replica. Every user may send that command.
 pub(crate) fn is_replica(hello: &Value) -> bool {
     matches!(greeting(hello, "role"), Some(b"replica" | b"slave"))
+}
+
+/// The first two numbers of the version in the reply to `HELLO`.
+fn version(hello: &Value) -> Option<(u32, u32)> {
+    let mut numbers = std::str::from_utf8(greeting(hello, "version")?).ok()?.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// A field of the reply to `HELLO`.

@@ -51,6 +51,8 @@ pub(crate) struct OpenConnection {
     silence: watch::Sender<Option<Silence>>,
     /// Whether a `PING` follows an abandoned write.
     is_pinged: AtomicBool,
+    /// Whether the server has refused `CLIENT NO-TOUCH`. Each further attempt would count in its ACL log.
+    lacks_no_touch: AtomicBool,
 }
 
 /// The server answers over another connection, but has not over this one.
@@ -131,6 +133,7 @@ impl OpenConnection {
             examined,
             silence,
             is_pinged,
+            lacks_no_touch: AtomicBool::new(false),
         })
     }
 
@@ -147,6 +150,16 @@ impl OpenConnection {
     /// Whom it has reached.
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    /// Whether `CLIENT NO-TOUCH` is worth sending.
+    pub(crate) fn may_have_no_touch(&self) -> bool {
+        self.identity.has_no_touch && !self.lacks_no_touch.load(Ordering::Relaxed)
+    }
+
+    /// Records that the server has refused `CLIENT NO-TOUCH`.
+    pub(crate) fn forgo_no_touch(&self) {
+        self.lacks_no_touch.store(true, Ordering::Relaxed);
     }
 
     /// Sends one command and waits for its reply, which may be an error reply.

@@ -12,6 +12,7 @@ use crate::envelope::has_no_value;
 use crate::glob::Glob;
 use crate::store::Ttl;
 use crate::store::browse::{Browse, ScanCallback, ScannedDetails, ScannedEntry};
+use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::{RequestError, integer, unexpected_reply};
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::entry_script::{self, EntryScript, EntryTtl};
@@ -20,7 +21,7 @@ use crate::store::redis::sweep::{Visitor, escaped, sweep};
 
 /// One listing of all servers.
 struct Listing<'a> {
-    executor: &'a Executor,
+    store: &'a RedisStore,
     which: Browse<'a>,
     /// How many more entries to describe.
     closely: AtomicU64,
@@ -29,15 +30,15 @@ struct Listing<'a> {
 }
 
 /// Lists the matching entries of all servers in parallel.
-pub(crate) async fn browse(executor: &Executor, which: Browse<'_>, callback: ScanCallback<'_>) -> Result<(), RequestError> {
+pub(crate) async fn browse(store: &RedisStore, which: Browse<'_>, callback: ScanCallback<'_>) -> Result<(), RequestError> {
     let listing = Listing {
-        executor,
+        store,
         which,
         closely: AtomicU64::new(which.closely),
         over: AtomicBool::new(false),
         callback: Mutex::new(callback),
     };
-    scan(executor, which.prefix, which.hint, &listing).await
+    scan(&store.executor, which.prefix, which.hint, &listing).await
 }
 
 pub(super) async fn scan(executor: &Executor, prefix: &str, hint: &Glob, visitor: &impl Visitor) -> Result<(), RequestError> {
@@ -63,7 +64,8 @@ impl Visitor for Listing<'_> {
             return Ok(());
         }
         let seen = if self.closely.load(Ordering::Relaxed) > 0 {
-            let seen = describe(self.executor, keys).await?;
+            self.store.warn_of_touches().await;
+            let seen = describe(&self.store.executor, keys).await?;
             let closely = |left: u64| Some(left.saturating_sub(seen.len() as u64));
             let _ = self.closely.fetch_update(Ordering::Relaxed, Ordering::Relaxed, closely);
             seen

@@ -68,6 +68,7 @@ impl EntryStore for RedisStore {
 
     fn get_starts<'a>(&'a self, keys: &'a [String], size: usize) -> Reply<'a, Vec<Option<Bytes>>> {
         async move {
+            self.warn_of_touches().await;
             let replies = self.executor.call_all(keys.iter().map(|key| Request::Start(key, size))).await;
             let starts = keys.iter().zip(replies).map(|(key, reply)| match reply.and_then(bytes) {
                 Ok(start) => Ok(start.filter(|start| !start.is_empty())),
@@ -330,7 +331,8 @@ impl EntryStore for RedisStore {
     }
 
     fn browse<'a>(&'a self, which: Browse<'a>, tell: ScanCallback<'a>) -> Reply<'a, ()> {
-        async move { browse::browse(&self.executor, which, tell).await.map_err(|fault| self.error(fault, which.prefix)) }.boxed()
+        async move { browse::browse(self.untouching(), which, tell).await.map_err(|fault| self.error(fault, which.prefix)) }
+            .boxed()
     }
 
     fn scan_keys<'a>(&'a self, prefix: &'a str, hint: &'a Glob, pages: mpsc::Sender<Vec<String>>) -> Reply<'a, ()> {

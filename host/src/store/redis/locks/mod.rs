@@ -208,8 +208,8 @@ impl LockStore for RedisStore {
     }
 
     fn timed_sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<TimedLockInfo>> {
-        async move { inspect::inspect_all(&self.executor, prefix).await.map_err(|fault| self.error(fault, prefix.as_str())) }
-            .boxed()
+        let executor = &self.untouching().executor;
+        async move { inspect::inspect_all(executor, prefix).await.map_err(|fault| self.error(fault, prefix.as_str())) }.boxed()
     }
 
     fn break_lock<'a>(&'a self, lock: &'a LockKeys, seen: &'a Fingerprint) -> Reply<'a, BreakOutcome> {
