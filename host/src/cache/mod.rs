@@ -333,7 +333,11 @@ impl Caches {
         let own_prefix = entry_prefix(&self.prefix, name)?;
         let layout = policy.named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
-        let settings = policy.resolve(own, former)?;
+        let mut settings = policy.resolve(own, former)?;
+        let serializer = policy.rewritten_to(StageKind::Serializer, own, &settings);
+        settings.reads_serializers.extend(serializer.filter(|stage| self.stages.serializer(stage).is_ok()));
+        let compressor = policy.rewritten_to(StageKind::Compressor, own, &settings);
+        settings.reads_compressors.extend(compressor.filter(|stage| self.stages.compressor(stage).is_ok()));
         let (identity, serializer) = (self.stages.identity(&settings.identity)?, self.stages.serializer(&settings.serializer)?);
         let compressor = self.stages.compressor(&settings.compressor)?;
         let pipeline = Pipeline {

@@ -67,7 +67,7 @@ pub enum Corrupt {
     },
     /// The entry was written with another stage.
     #[error(
-        "the entry {key:?} was written with {kind} {wrote}, and this cache reads with {reads}: use the configuration that has the former stage, or register it and list it in `reads_{kind}s`, or delete the entry"
+        "the entry {key:?} was written with {kind} {wrote}, and this cache reads with {reads}: use the configuration that has the former stage, or register it and list it in `reads_{kind}s` beside the present one, or delete the entry"
     )]
     OtherStage {
         /// The store's key.
