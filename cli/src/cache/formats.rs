@@ -26,15 +26,19 @@ pub(super) fn stages(format: &StoredFormat) -> [String; 2] {
 
 /// Adds the fields of a format to an object.
 pub(super) fn add_fields(object: &mut Value, format: &StoredFormat) {
+    add_key_and_stages(object, format);
+    object["state"] = state(format).into();
+    if let EntryState::Unreadable(why) = &format.state {
+        object["error"] = why.to_string().into();
+    }
+}
+
+pub(super) fn add_key_and_stages(object: &mut Value, format: &StoredFormat) {
     object["key_id"] = format.key_id.map(|id| id.to_string()).into();
     for (kind, stage) in [("serializer", &format.serializer), ("compressor", &format.compressor)] {
         object[kind] = stage.as_ref().and_then(|stage| stage.name.clone()).into();
         object[format!("{kind}_id")] = stage.as_ref().map(|stage| stage.id.0).into();
         object[format!("{kind}_format")] = stage.as_ref().and_then(|stage| stage.format).map(|it| it.to_string()).into();
-    }
-    object["state"] = state(format).into();
-    if let EntryState::Unreadable(why) = &format.state {
-        object["error"] = why.to_string().into();
     }
 }
 

@@ -9,10 +9,12 @@ use crate::settings::Settings;
 use crate::stages::Stages;
 use crate::{encryption, entry, http_cache, output, prompt, tune};
 
+mod advice;
 pub(crate) mod eviction;
 mod formats;
 mod keys;
 mod list;
+mod plan;
 mod rewrite;
 mod stats;
 

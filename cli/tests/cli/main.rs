@@ -31,6 +31,7 @@ mod owners;
 mod portable;
 mod protobuf;
 mod registries;
+mod rewrites;
 mod run;
 mod schemas;
 mod serve;

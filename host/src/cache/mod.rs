@@ -126,7 +126,8 @@ pub use encryption::{EncryptionKey, KeySet, Keyring, PlainEntries};
 pub use foreign_layout::ForeignLayout;
 pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked, Stats};
 pub use inventory::{
-    EntryGroup, EntryState, Inventory, LeftEntries, RewriteOptions, RewriteReport, StoredCache, StoredFormat, StoredStage,
+    EntryGroup, EntryState, Inventory, LeftEntries, RewriteAction, RewriteGroup, RewriteOptions, RewriteReport, StoredCache,
+    StoredFormat, StoredStage,
 };
 pub use key::{Content, Key};
 pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};

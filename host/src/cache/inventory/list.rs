@@ -179,7 +179,7 @@ impl Inventory {
 }
 
 impl OwnedCache {
-    fn format(&self, key: &str, stamp: Stamp) -> Option<StoredFormat> {
+    pub(super) fn format(&self, key: &str, stamp: Stamp) -> Option<StoredFormat> {
         let Verdict { owner, outdated, .. } = self.verdict(key, stamp)?;
         let state = match (outdated.key, outdated.stages) {
             (Err(why), _) | (_, Err(why)) => EntryState::Unreadable(why),

@@ -7,12 +7,15 @@ use self::owners::Owner;
 use super::Caches;
 use crate::glob::Glob;
 
+mod decision;
 mod list;
 mod owners;
+mod plan;
 mod rewrite;
 mod scan;
 
 pub use list::{EntryGroup, EntryState, StoredCache, StoredFormat, StoredStage};
+pub use plan::{RewriteAction, RewriteGroup};
 pub use rewrite::{LeftEntries, RewriteOptions, RewriteReport};
 
 /// All caches under a prefix, including those of tenants, HTTP caches and older versions. It needs no list of their names.
@@ -39,6 +42,8 @@ pub struct Inventory {
     owners: Arc<BTreeMap<String, Vec<Owner>>>,
     /// Whether the platform's prefix may really be that of a tenant.
     pub(crate) doubts_prefix: bool,
+    /// The prefixes of the tenants that it lacks. Empty if nobody has told.
+    unknown_tenants: Vec<Glob>,
     only_prefix: Option<String>,
     /// Whether prefixes count that only begin with that one.
     has_longer_prefixes: bool,
@@ -54,6 +59,7 @@ impl Caches {
             platform: self.clone(),
             owners,
             doubts_prefix: false,
+            unknown_tenants: Vec::new(),
             only_prefix,
             has_longer_prefixes: true,
             only_cache,
@@ -71,6 +77,15 @@ impl Inventory {
     /// The same for a tenant that can open only some caches. That tells it from others with the same prefix.
     pub(crate) fn with_granted(self, name: &str, caches: Caches, granted: Vec<Glob>) -> Self {
         self.with_owner(Owner { tenant: Some(name.to_owned()), caches, granted, http_cache: None })
+    }
+
+    /// Says that the whole prefixes which match this pattern are those of tenants with the platform's keys and stages. Patterns add up.
+    ///
+    /// A [rewrite](Inventory::rewrite) then moves their entries, and no others of unknown owners, whatever
+    /// [`RewriteOptions::unknown_tenants`] says. It skips the others, or leaves them if they have one of the platform's keys.
+    pub fn with_unknown_tenants(mut self, prefixes: Glob) -> Self {
+        self.unknown_tenants.push(prefixes);
+        self
     }
 
     /// Says that a cache has HTTP responses, which have stages of their own. `caches` are those that opened it.

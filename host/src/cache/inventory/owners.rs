@@ -31,6 +31,8 @@ pub(super) struct OwnedCache {
     pub(super) handles: Vec<Handle>,
     /// False if no tenant of the inventory has the prefix. The owners are then guesses.
     pub(super) is_known: bool,
+    /// Whether a pattern of unknown tenants matches the prefix. `None` without patterns, and for a known prefix.
+    pub(super) is_chosen: Option<bool>,
 }
 
 pub(super) struct Handle {
@@ -162,7 +164,9 @@ impl Inventory {
                 handles.push(handle);
             }
         }
-        Some(OwnedCache { prefix: prefix.to_owned(), name: name.to_owned(), tenants, handles, is_known })
+        let patterns = Some(&self.unknown_tenants).filter(|patterns| !is_known && !patterns.is_empty());
+        let is_chosen = patterns.map(|patterns| patterns.iter().any(|pattern| pattern.matches(prefix)));
+        Some(OwnedCache { prefix: prefix.to_owned(), name: name.to_owned(), tenants, handles, is_known, is_chosen })
     }
 }
 
@@ -177,7 +181,14 @@ impl OwnedCache {
     /// A cache whose caller is its owner.
     pub(super) fn of(cache: &Cache) -> Self {
         let handles = vec![Handle { is_wanted: true, is_http: false, cache: Ok(cache.clone()) }];
-        Self { prefix: String::new(), name: cache.name().to_owned(), handles, is_known: true, tenants: BTreeSet::new() }
+        Self {
+            prefix: String::new(),
+            name: cache.name().to_owned(),
+            handles,
+            is_known: true,
+            is_chosen: None,
+            tenants: BTreeSet::new(),
+        }
     }
 
     /// An entry belongs to the owners that can read most of it. `None` for an entry that is left out.

@@ -3,7 +3,6 @@
 //! An entry is replaced only if all its bytes are still as they were read. So no write is lost, and no deleted entry comes back. Its tags
 //! keep their generations, and its claim stays, so an invalidation and a running refresh apply to the new bytes too.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -12,10 +11,13 @@ use tokio::task::consume_budget;
 use tokio::time::{Instant, sleep};
 
 use super::Inventory;
-use super::owners::{OwnedCache, Verdict};
+use super::decision::{Change, Decision, decide};
+use super::owners::OwnedCache;
+use super::plan::{RewriteAction, RewriteGroup, SeenEntry, Tallies, without_values};
 use super::scan::{Page, Scan, WHOLE_HEADER, read_heads};
 use crate::cache::Cache;
 use crate::cache::budget::metered_store::MeteredStore;
+use crate::cache::pipeline::conversion::Finding;
 use crate::envelope::Stamp;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::glob::Glob;
@@ -36,9 +38,10 @@ const ATTEMPTS: u32 = 20;
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct RewriteOptions {
     dry_run: bool,
-    keys_only: bool,
-    unknown_tenants: bool,
-    decrypt: bool,
+    pub(super) keys_only: bool,
+    pub(super) unknown_tenants: bool,
+    pub(super) decrypt: bool,
+    accept_added_fields: bool,
 }
 
 impl RewriteOptions {
@@ -53,6 +56,8 @@ impl RewriteOptions {
     }
 
     /// Gives the platform's keys and stages to the prefixes of tenants that the inventory lacks. Otherwise their entries are left.
+    ///
+    /// That includes another deployment whose prefix begins with the platform's. [`Inventory::with_unknown_tenants`] takes a pattern.
     pub fn unknown_tenants(self, unknown_tenants: bool) -> Self {
         Self { unknown_tenants, ..self }
     }
@@ -60,6 +65,12 @@ impl RewriteOptions {
     /// Stores encrypted entries plain if their cache writes plain ones. Otherwise they are left, because those settings may be out of date.
     pub fn decrypt(self, decrypt: bool) -> Self {
         Self { decrypt, ..self }
+    }
+
+    /// Also converts an entry that the new serializer reads back with further fields, such as the defaults of a schema. An entry with
+    /// a lost or changed field is always left.
+    pub fn accept_added_fields(self, accept_added_fields: bool) -> Self {
+        Self { accept_added_fields, ..self }
     }
 }
 
@@ -74,6 +85,8 @@ pub struct RewriteReport {
     pub rewritten: u64,
     /// What still has another key or stage. An entry that can change only its key is rewritten, and also counts here.
     pub left: Vec<LeftEntries>,
+    /// All entries that were not current, by prefix and cache. That includes the skipped data of other programs.
+    pub plan: Vec<RewriteGroup>,
 }
 
 /// The entries of one cache that a rewrite could not convert.
@@ -88,7 +101,7 @@ pub struct LeftEntries {
     pub entries: u64,
     /// The store's key of the first one.
     pub first_key: String,
-    /// The reason for that one.
+    /// The reason for that one. The words of a stage can quote the value: [`RewriteReport::plan`] has the reasons without them.
     pub why: Error,
 }
 
@@ -97,7 +110,7 @@ impl Inventory {
     /// can be dropped and repeated. Values, expiries, staleness and tags stay.
     ///
     /// An entry keeps its stages unless its cache [reads them](crate::cache::CacheSettings::reads_serializers), and the new ones
-    /// return the same value.
+    /// return the same value. Data without an envelope in an encrypted cache is another program's, and is skipped.
     ///
     /// # Errors
     /// Those of the store. The faults of single entries are in [`RewriteReport::left`].
@@ -141,27 +154,19 @@ impl Cache {
     }
 }
 
-struct Rewrite<'a> {
-    store: &'a MeteredStore,
+struct Rewrite {
+    /// Neither the reads nor the writes may make an unused entry look used.
+    store: MeteredStore,
     options: RewriteOptions,
-    left: Mutex<BTreeMap<(String, String), LeftEntries>>,
-}
-
-/// What changes of an entry.
-struct Plan<'a> {
-    writer: &'a Cache,
-    changes_key: bool,
-    /// An error: they stay, although they are not the present ones.
-    changes_stages: Result<bool, Error>,
+    tallies: Mutex<Tallies>,
 }
 
 struct Swap {
-    key: String,
-    cache: Arc<OwnedCache>,
+    entry: SeenEntry,
     seen: Bytes,
     new: Bytes,
-    /// Why it changes only the key.
-    shortfall: Option<Error>,
+    /// With an error if it changes only the key.
+    finding: Finding,
 }
 
 /// One attempt at the entries of a page.
@@ -170,12 +175,12 @@ struct Attempt {
     swaps: Vec<Swap>,
     swap_bytes: usize,
     rewritten: u64,
-    conflicts: Page,
+    conflicts: Vec<SeenEntry>,
 }
 
-impl<'a> Rewrite<'a> {
-    fn new(store: &'a MeteredStore, options: RewriteOptions) -> Self {
-        Self { store, options, left: Mutex::default() }
+impl Rewrite {
+    fn new(store: &MeteredStore, options: RewriteOptions) -> Self {
+        Self { store: store.untouching(), options, tallies: Mutex::default() }
     }
 
     async fn run(&self, scan: Scan<'_>, progress: &(dyn Fn(u64) + Sync)) -> Result<RewriteReport, Error> {
@@ -186,23 +191,26 @@ impl<'a> Rewrite<'a> {
             report.rewritten += rewritten;
             progress(report.examined);
         }
-        Ok(RewriteReport { left: std::mem::take(&mut *lock(&self.left)).into_values().collect(), ..report })
+        let (plan, left) = std::mem::take(&mut *lock(&self.tallies)).finish(self.options.keys_only);
+        Ok(RewriteReport { left, plan, ..report })
     }
 
     /// Returns how many entries it has rewritten.
-    async fn page(&self, mut page: Page) -> Result<u64, Error> {
-        let (began, mut rewritten) = (Instant::now(), 0);
-        for attempts in 1..=ATTEMPTS {
-            let attempt = self.attempt(page).await?;
-            (page, rewritten) = (attempt.conflicts, rewritten + attempt.rewritten);
-            if page.0.is_empty() {
+    async fn page(&self, page: Page) -> Result<u64, Error> {
+        let began = Instant::now();
+        let Attempt { mut rewritten, mut conflicts, .. } = self.attempt(page).await?;
+        for attempts in 1..ATTEMPTS {
+            if conflicts.is_empty() {
                 break;
             }
             sleep(conflict_pause(attempts, std::time::Duration::ZERO, random())).await;
+            let attempt = self.attempt(conflicts.into_iter().map(|entry| (entry.key, entry.cache)).collect()).await?;
+            (conflicts, rewritten) = (attempt.conflicts, rewritten + attempt.rewritten);
         }
-        for (key, cache) in page.0.iter().zip(&page.1) {
-            let why = UnavailableReason::Contended { key: key.clone(), time: began.elapsed() };
-            self.leave(key, cache, Unavailable { store: self.store.free.address().to_owned(), why }.into());
+        for entry in conflicts {
+            let why = UnavailableReason::Contended { key: entry.key.clone(), time: began.elapsed() };
+            let why = Error::from(Unavailable { store: self.store.free.address().to_owned(), why });
+            self.record(entry, RewriteAction::Leave, why.into());
         }
         Ok(rewritten)
     }
@@ -210,12 +218,13 @@ impl<'a> Rewrite<'a> {
     /// Small entries arrive whole with their headers. Large ones are read only if they have to change.
     async fn attempt(&self, (keys, caches): Page) -> Result<Attempt, Error> {
         let (mut attempt, mut large, mut large_bytes) = (Attempt::default(), Page::default(), 0_usize);
-        for ((head, key), cache) in read_heads(self.store, &keys, WHOLE_HEADER).await?.into_iter().zip(keys).zip(caches) {
+        for ((head, key), cache) in read_heads(&self.store, &keys, WHOLE_HEADER).await?.into_iter().zip(keys).zip(caches) {
             let Some(head) = head else { continue };
+            let entry = SeenEntry { key, cache, stamp: head.stamp };
             if head.bytes.len() < WHOLE_HEADER {
-                self.convert(&mut attempt, key, cache, head.bytes).await?;
-            } else if self.plan(&key, &cache, head.stamp).is_some() {
-                large.extend([(key, cache)]);
+                self.convert(&mut attempt, entry, head.bytes).await?;
+            } else if self.change_of(&entry, &head.bytes).is_some() {
+                large.extend([(entry.key, entry.cache)]);
                 large_bytes = large_bytes.saturating_add(head.size);
             }
             if large_bytes >= BATCH_BYTES {
@@ -233,34 +242,41 @@ impl<'a> Rewrite<'a> {
     async fn convert_large(&self, attempt: &mut Attempt, (keys, caches): Page) -> Result<(), Error> {
         for ((stored, key), cache) in self.store.get_many(&keys).await?.into_iter().zip(keys).zip(caches) {
             if let Some(stored) = stored {
-                self.convert(attempt, key, cache, stored).await?;
+                self.convert(attempt, SeenEntry { key, cache, stamp: Stamp::of(&stored) }, stored).await?;
             }
         }
         Ok(())
     }
 
-    async fn convert(&self, attempt: &mut Attempt, key: String, cache: Arc<OwnedCache>, seen: Bytes) -> Result<(), Error> {
-        let Some(Plan { writer, changes_key, changes_stages }) = self.plan(&key, &cache, Stamp::of(&seen)) else { return Ok(()) };
+    async fn convert(&self, attempt: &mut Attempt, entry: SeenEntry, seen: Bytes) -> Result<(), Error> {
+        let Some(change) = self.change_of(&entry, &seen) else { return Ok(()) };
         consume_budget().await;
-        let pipeline = &writer.inner.pipeline;
-        let converted = match changes_stages {
-            Ok(changes_stages) => pipeline.convert(&key, &seen, changes_stages).await.map_err(|why| (why, changes_stages)),
-            Err(why) => Err((why, true)),
-        };
-        let converted = match converted {
-            Ok(new) => Ok((new, None)),
-            // The former key may be retired long before the former stage.
-            Err((why, true)) if changes_key => pipeline.convert(&key, &seen, false).await.map(|new| (new, Some(why))),
-            Err((why, _)) => Err(why),
-        };
-        match converted {
-            Ok((new, shortfall)) => {
+        match self.converted(&entry.key, &seen, change).await {
+            (Some(new), finding) => {
                 attempt.swap_bytes += new.len();
-                attempt.swaps.push(Swap { key, cache, seen, new, shortfall });
+                attempt.swaps.push(Swap { entry, seen, new, finding });
             }
-            Err(why) => self.leave(&key, &cache, why),
+            (None, finding) => self.record(entry, RewriteAction::Leave, finding),
         }
         if attempt.swap_bytes < BATCH_BYTES { Ok(()) } else { self.write(attempt).await }
+    }
+
+    /// The new bytes, if anything can change.
+    async fn converted(&self, key: &str, seen: &Bytes, change: Change<'_>) -> (Option<Bytes>, Finding) {
+        let pipeline = &change.writer.inner.pipeline;
+        let (new, finding) = match change.changes_stages {
+            Ok(true) => pipeline.convert(key, seen, self.options.accept_added_fields).await,
+            Ok(false) => (None, Finding::default()),
+            Err(why) => (None, why.into()),
+        };
+        if new.is_some() || !change.changes_key {
+            return (new, finding);
+        }
+        // The former key may be retired long before the former stage.
+        match pipeline.change_key(key, seen) {
+            Ok(new) => (Some(new), finding),
+            Err(why) => (None, why.into()),
+        }
     }
 
     async fn write(&self, attempt: &mut Attempt) -> Result<(), Error> {
@@ -271,59 +287,46 @@ impl<'a> Rewrite<'a> {
         } else {
             self.store.swap_many(&swaps.iter().map(Swap::request).collect::<Vec<_>>()).await?
         };
-        for (Swap { key, cache, shortfall, .. }, is_swapped) in swaps.into_iter().zip(swapped) {
-            attempt.rewritten += u64::from(is_swapped);
-            if !is_swapped {
-                attempt.conflicts.extend([(key, cache)]);
-            } else if let Some(why) = shortfall {
-                self.leave(&key, &cache, why);
+        for (Swap { entry, finding, .. }, is_swapped) in swaps.into_iter().zip(swapped) {
+            if is_swapped {
+                attempt.rewritten += 1;
+                self.record(entry, if finding.why.is_some() { RewriteAction::KeyOnly } else { RewriteAction::Rewrite }, finding);
+            } else {
+                attempt.conflicts.push(entry);
             }
         }
         Ok(())
     }
 
-    /// `None` if the entry stays. It counts as left then, unless it needs no change.
-    fn plan<'c>(&self, key: &str, cache: &'c OwnedCache, stamp: Stamp) -> Option<Plan<'c>> {
-        plan(cache, cache.verdict(key, stamp)?, self.options).map_err(|why| self.leave(key, cache, why)).ok()?
+    /// `None` if the entry stays. It is recorded then, unless it needs no change.
+    fn change_of<'a>(&self, entry: &'a SeenEntry, head: &[u8]) -> Option<Change<'a>> {
+        match decide(entry, head, self.options) {
+            Decision::Change(change) => return Some(change),
+            Decision::Leave(why) => self.record(entry.clone(), RewriteAction::Leave, why.into()),
+            Decision::Skip(why) => self.record(entry.clone(), RewriteAction::Skip, why.into()),
+            Decision::Nothing => {}
+        }
+        None
     }
 
-    fn leave(&self, key: &str, OwnedCache { prefix, name, .. }: &OwnedCache, why: Error) {
-        tracing::info!(key, %why, "an entry cannot be rewritten");
-        let first = || LeftEntries { prefix: prefix.clone(), cache: name.clone(), entries: 0, first_key: key.to_owned(), why };
-        lock(&self.left).entry((prefix.clone(), name.clone())).or_insert_with(first).entries += 1;
+    fn record(&self, entry: SeenEntry, action: RewriteAction, finding: Finding) {
+        match (&finding.why, entry.key.as_str()) {
+            (Some(_), key) if action == RewriteAction::Skip => tracing::info!(key, "a key is another program's"),
+            (Some(why), key) => {
+                let difference = finding.difference.as_ref().map(tracing::field::display);
+                tracing::info!(key, why = %without_values(why), difference, "an entry cannot be rewritten");
+                if let Error::Stage(why) = why {
+                    tracing::debug!(key, %why, "the words of the stage");
+                }
+            }
+            (None, _) => {}
+        }
+        lock(&self.tallies).add(entry, action, finding);
     }
 }
 
 impl Swap {
     fn request(&self) -> SwapRequest<'_> {
-        SwapRequest { key: &self.key, seen: Some(&self.seen), is_exact: true, new: Replacement::SameExpiry(&self.new) }
-    }
-}
-
-/// Changes only what all possible owners would change alike. `None` for an entry that needs no change.
-fn plan<'a>(cache: &OwnedCache, verdict: Verdict<'a>, options: RewriteOptions) -> Result<Option<Plan<'a>>, Error> {
-    let Verdict { owner, outdated, rivals } = verdict;
-    let (changes_key, mut changes_stages) = (outdated.key?, if options.keys_only { Ok(false) } else { outdated.stages });
-    if !changes_key && changes_stages == Ok(false) {
-        return Ok(None);
-    }
-    let writer = owner.cache.as_ref().map_err(Clone::clone)?;
-    let (own, rivals) = (&writer.inner.pipeline, || rivals.iter().flat_map(|it| &it.cache).map(|it| &it.inner.pipeline));
-    // Even its key proves nothing: a tenant's own keyring can include a former key of the platform.
-    if !cache.is_known && !options.unknown_tenants {
-        return Err(Invalid::UnknownOwner { prefix: cache.prefix.clone() }.into());
-    }
-    if changes_key && rivals().any(|rival| rival.writing_id() != own.writing_id()) {
-        return Err(cache.unclear());
-    }
-    if changes_key && !options.decrypt && own.writing_id()?.is_none() {
-        return Err(Invalid::WouldDecrypt.into());
-    }
-    if changes_stages == Ok(true) && rivals().any(|rival| !rival.has_writing_stages_of(own)) {
-        changes_stages = Err(cache.unclear());
-    }
-    match changes_stages {
-        Err(why) if !changes_key => Err(why),
-        changes_stages => Ok(Some(Plan { writer, changes_key, changes_stages })),
+        SwapRequest { key: &self.entry.key, seen: Some(&self.seen), is_exact: true, new: Replacement::SameExpiry(&self.new) }
     }
 }

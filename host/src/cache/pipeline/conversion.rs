@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
+use super::refused_path::refused_path;
 use super::{Origin, Pipeline, compression_error, stage_error, stage_id};
-use crate::cbor::canonical;
+use crate::cbor::{Difference, DifferenceKind, difference};
 use crate::envelope::{Digests, Envelope, Stamp, WritingStages, digests, tags};
-use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
+use crate::error::{Corrupt, Error, Invalid, StageError, StageFault, StageKind};
 use crate::stage::one_build;
 
 /// Whether the key of an entry, and its stages, differ from those that a cache writes with. An error: it cannot read them.
@@ -20,6 +21,23 @@ impl Outdated {
 
     pub(in crate::cache) fn unreadable(why: impl Into<Error>) -> Self {
         Self { key: Err(why.into()), stages: Ok(false) }
+    }
+}
+
+/// What a conversion has found out about an entry.
+#[derive(Debug, Default)]
+pub(in crate::cache) struct Finding {
+    /// Why it cannot be converted.
+    pub(in crate::cache) why: Option<Error>,
+    /// What the new serializer reads back differently.
+    pub(in crate::cache) difference: Option<Difference>,
+    /// The field that the new serializer has refused.
+    pub(in crate::cache) refused_path: Option<String>,
+}
+
+impl From<Error> for Finding {
+    fn from(why: Error) -> Self {
+        Self { why: Some(why), ..Self::default() }
     }
 }
 
@@ -48,57 +66,91 @@ impl Pipeline {
         }
     }
 
-    /// The same entry with the present key, and with the present stages if it `changes_stages`. Expiry, claim and tags stay.
-    pub(in crate::cache) async fn convert(&self, key: &str, stored: &Bytes, changes_stages: bool) -> Result<Bytes, Error> {
+    /// The stages and formats that [`Pipeline::convert`] gives to an entry.
+    pub(in crate::cache) fn stages_after(&self, wrote: WritingStages) -> WritingStages {
+        let [serializer, compressor] = self.writing_stages();
+        if [serializer, compressor] == [wrote.serializer, wrote.compressor] && self.readers("", wrote).is_ok() {
+            return wrote;
+        }
+        WritingStages {
+            serializer,
+            compressor,
+            serializer_format: self.serializer.as_ref().and_then(|stage| stage.stage().format()),
+            compressor_format: self.compressor.as_ref().and_then(|stage| stage.stage().format()),
+        }
+    }
+
+    /// The same entry with the present key. Expiry, claim and tags stay.
+    pub(in crate::cache) fn change_key(&self, key: &str, stored: &Bytes) -> Result<Bytes, Error> {
+        let (envelope, payload) = self.open_to_convert(key, stored)?;
+        self.seal_again(key, stored, envelope, digests(stored), &payload)
+    }
+
+    /// The same with the present stages too. `None` if the finding says why that fails.
+    pub(in crate::cache) async fn convert(&self, key: &str, stored: &Bytes, accepts_added: bool) -> (Option<Bytes>, Finding) {
+        let mut finding = Finding::default();
+        let converted = Box::pin(one_build(self.change_stages(key, stored, &mut finding))).await;
+        let is_accepted = |found: &Difference| accepts_added && found.kind == DifferenceKind::Added;
+        match (converted, &self.serializer) {
+            // The difference is not what stops it, and to accept that would not help.
+            (Err(why), _) => (None, Finding { why: Some(why), difference: None, ..finding }),
+            (Ok(_), Some(stage)) if !finding.difference.as_ref().is_none_or(is_accepted) => {
+                let why = stage_error(stage, StageKind::Serializer, "serialize a value")(StageFault::Inexact);
+                (None, Finding { why: Some(why), ..finding })
+            }
+            (Ok(new), _) => (Some(new), finding),
+        }
+    }
+
+    fn open_to_convert(&self, key: &str, stored: &Bytes) -> Result<(Envelope, Bytes), Error> {
         if self.formats.bare {
             return Err(Invalid::NeedsEnvelope { what: "rewrite" }.into());
         }
-        let ((mut envelope, mut payload), mut digests) = (self.unseal(key, stored.clone())?, digests(stored));
-        if changes_stages {
-            payload = Box::pin(one_build(self.change_stages(key, &mut envelope, &mut digests, payload))).await?;
-        }
+        self.unseal(key, stored.clone())
+    }
+
+    fn seal_again(&self, key: &str, stored: &[u8], envelope: Envelope, digests: Digests, payload: &[u8]) -> Result<Bytes, Error> {
         // An entry must never get its former bytes back, or a late swap would succeed.
-        envelope.created = envelope.created.saturating_add(1);
-        self.seal(key, envelope, digests, &tags(stored), &payload)
+        self.seal(key, Envelope { created: envelope.created.saturating_add(1), ..envelope }, digests, &tags(stored), payload)
     }
 
     /// Reads back what each new stage writes, because the former bytes are about to be replaced.
-    async fn change_stages(
-        &self,
-        key: &str,
-        envelope: &mut Envelope,
-        digests: &mut Digests,
-        payload: Bytes,
-    ) -> Result<Bytes, Error> {
+    async fn change_stages(&self, key: &str, stored: &Bytes, finding: &mut Finding) -> Result<Bytes, Error> {
+        let ((mut envelope, payload), mut digests) = (self.open_to_convert(key, stored)?, digests(stored));
         let former =
-            self.payload(key, envelope, WritingStages::new(envelope.serializer, envelope.compressor, *digests), payload)?;
-        let mut serialized = match former.compressor {
+            self.payload(key, &envelope, WritingStages::new(envelope.serializer, envelope.compressor, digests), payload)?;
+        let mut payload = match former.compressor {
             Some(stage) => self.decompress(stage, former.bytes).await?,
             None => former.bytes,
         };
         // A serializer that stays does not see the value, so it cannot drop fields that it does not know.
         if envelope.serializer != stage_id(self.serializer.as_ref()) {
-            let value = self.deserialize(former.serializer, serialized, Origin::Unknown).await?;
-            serialized = self.serialize(value.clone()).await?;
-            if let Some(stage) = &self.serializer
-                && !is_same_value(&value, &self.deserialize(Some(stage), serialized.clone(), Origin::Unknown).await?)
-            {
-                return Err(stage_error(stage, StageKind::Serializer, "serialize a value")(StageFault::Inexact));
-            }
+            let value = self.deserialize(former.serializer, payload, Origin::Unknown).await?;
+            payload = self.serialize_and_compare(value, finding).await?;
             digests.serializer = self.serializer.as_ref().and_then(|stage| stage.stage().format());
         }
         [envelope.serializer, envelope.compressor] = self.writing_stages();
         (envelope.compressed, digests.compressor) = (false, None);
-        let Some(stage) = &self.compressor else { return Ok(serialized) };
-        let Some(compressed) = self.compress(stage, serialized.clone()).await? else { return Ok(serialized) };
-        if !stage.stage().trusted() && self.decompress(stage, compressed.clone()).await? != serialized {
-            return Err(compression_error(stage)(StageFault::Inexact));
+        if let Some(stage) = &self.compressor
+            && let Some(compressed) = self.compress(stage, payload.clone()).await?
+        {
+            if !stage.stage().trusted() && self.decompress(stage, compressed.clone()).await? != payload {
+                return Err(compression_error(stage)(StageFault::Inexact));
+            }
+            (envelope.compressed, digests.compressor, payload) = (true, stage.stage().format(), compressed);
         }
-        (envelope.compressed, digests.compressor) = (true, stage.stage().format());
-        Ok(compressed)
+        self.seal_again(key, stored, envelope, digests, &payload)
     }
-}
 
-fn is_same_value(one: &[u8], other: &[u8]) -> bool {
-    one == other || canonical(one).is_ok_and(|one| canonical(other) == Ok(one))
+    async fn serialize_and_compare(&self, value: Bytes, finding: &mut Finding) -> Result<Bytes, Error> {
+        let serialized = self.serialize(value.clone()).await;
+        if let Err(Error::Stage(StageError { why: StageFault::Refused(reason), .. })) = &serialized {
+            finding.refused_path = refused_path(reason, &value);
+        }
+        let serialized = serialized?;
+        if let Some(stage) = &self.serializer {
+            finding.difference = difference(&value, &self.deserialize(Some(stage), serialized.clone(), Origin::Unknown).await?);
+        }
+        Ok(serialized)
+    }
 }

@@ -27,6 +27,7 @@ mod bare;
 pub(super) mod conversion;
 pub(super) mod format;
 pub(super) mod named_keys;
+mod refused_path;
 mod sealing;
 
 /// The stages of one cache, and their limits.

@@ -185,3 +185,58 @@ async fn inventory_of_a_runtime_has_the_keys_of_its_tenants_and_spends_no_quota(
     keyring.replace(key(2));
     assert_eq!(open(&tenant.caches()).get("k").await, Ok(Some(1)));
 }
+
+/// Drops the field `paid`, makes `note` null, and refuses a value with the field `card`.
+#[derive(Debug)]
+struct WithSchema;
+
+impl Serializer for WithSchema {
+    fn serialize(&self, value: Bytes) -> MaybeReady<'_, Bytes> {
+        let mut fields: serde_json::Map<_, _> = crate::cbor::from_slice(&value).unwrap();
+        if let Some(card) = fields.get("card") {
+            return MaybeReady::done(Err(StageFault::Refused(format!("{card} does not fit `card`"))));
+        }
+        fields.remove("paid");
+        fields.insert("note".to_owned(), serde_json::Value::Null);
+        MaybeReady::done(Ok(crate::cbor::to_vec(&fields).unwrap().into()))
+    }
+
+    fn deserialize(&self, bytes: Bytes) -> MaybeReady<'_, Bytes> {
+        MaybeReady::done(Ok(bytes))
+    }
+}
+
+#[tokio::test]
+async fn rewrite_accepts_only_added_fields_and_plans_without_values() {
+    let old = caches().with_stages(Stages::builtin().with_serializer("new", Arc::new(WithSchema)).unwrap());
+    let new = old.with_defaults(CacheSettings::default().serializer("new").reads_serializers(["cbor"])).unwrap();
+    for field in ["id", "paid", "card", "note"] {
+        open(&old).set(field, &serde_json::json!({ field: "secret" }), None).await.unwrap();
+    }
+    for (accepts, added) in [(false, RewriteAction::Leave), (true, RewriteAction::Rewrite)] {
+        let report = new.inventory().rewrite(RewriteOptions::default().accept_added_fields(accepts)).await.unwrap();
+        let found = |field: &str| {
+            let group = report.plan.iter().find(|group| group.first_key.ends_with(field)).unwrap();
+            (group.action, group.difference.as_ref().map(ToString::to_string).or(group.refused_path.clone()).unwrap())
+        };
+        assert_eq!(found("id"), (added, "`.note` is added".to_owned()));
+        assert_eq!(found("paid"), (RewriteAction::Leave, "`.paid` is lost".to_owned()));
+        assert_eq!(found("note"), (RewriteAction::Leave, "`.note` is changed".to_owned()));
+        assert_eq!(found("card"), (RewriteAction::Leave, ".card".to_owned()));
+        assert_eq!((report.rewritten, report.left[0].entries), (u64::from(accepts), 4 - u64::from(accepts)));
+        assert!(!format!("{:?}", report.plan).contains("secret"), "{report:?}");
+    }
+}
+
+#[tokio::test]
+async fn caller_with_a_former_stage_reads_what_a_rewrite_makes_unless_the_list_is_pinned() {
+    let (former, caches) = (CacheSettings::default().reads_serializers(["json"]).reads_compressors(["lz4"]), caches());
+    let platform = caches.with_defaults(former.clone()).unwrap();
+    let caller = |caches: &Caches| caches.cache("c").serializer("json").compressor("lz4").open().unwrap();
+    caller(&platform).set("k", &1, None).await.unwrap();
+    assert_eq!(rewrite(&platform.inventory(), RewriteOptions::default()).await, (1, 0));
+    assert_eq!(caller(&platform).get("k").await, Ok(Some(1)));
+    for other in [caches.with_defaults(former.pin([Pinned::ReadsCompressors])).unwrap(), caches] {
+        assert!(matches!(caller(&other).get::<u8>("k").await, Err(Error::Corrupt(Corrupt::OtherStage { .. }))));
+    }
+}
