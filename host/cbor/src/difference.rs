@@ -140,7 +140,7 @@ impl<'a> Comparison<'a> {
         for step in &self.path {
             // Writing to a `String` cannot fail.
             let _ = match step {
-                Step::Field(key) => write!(path, ".{}", Parts(key).text().filter(|key| is_name(key)).unwrap_or("*")),
+                Step::Field(key) => write!(path, ".{}", Parts(key).text().filter(|key| is_field_name(key)).unwrap_or("*")),
                 Step::Index(index) => write!(path, "[{index}]"),
             };
         }
@@ -196,8 +196,9 @@ fn is_equal_number(integer: Header, float: f64) -> bool {
     float.fract() == 0.0 && float as i128 == integer
 }
 
-/// Addresses, ids and most tokens are no names by this rule.
-fn is_name(key: &str) -> bool {
+/// Whether a path may show this key of a map. Addresses, ids and most tokens are no names by this rule.
+#[must_use]
+pub fn is_field_name(key: &str) -> bool {
     /// A UUID without its hyphens has 32 characters.
     const LONGEST: usize = 31;
     let is_word = key.chars().all(|letter| letter.is_alphanumeric() || "_-$".contains(letter));

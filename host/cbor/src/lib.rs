@@ -21,7 +21,7 @@ mod quoted_keys;
 mod usage;
 
 pub use decode::decode;
-pub use difference::{Difference, DifferenceKind, difference, loss};
+pub use difference::{Difference, DifferenceKind, difference, is_field_name, loss};
 pub use encode::Encoded;
 pub use exact::{plain_form, split_exact};
 pub use forms::{encode, encode_readable};

@@ -2,6 +2,7 @@
 //!
 //! The text of a refusal can quote the value, so it is not for every log. A part of it that is a path in the value is harmless.
 
+use bellwether_cbor::is_field_name;
 use ciborium::Value;
 
 /// The first quoted text of the `reason` that is the path of a field in the value, in the form `.items[0].note`.
@@ -23,19 +24,12 @@ fn find<'a>(mut value: &'a Value, mut path: &str) -> Option<&'a Value> {
         } else {
             let rest = path.strip_prefix('.')?;
             let (name, rest) = rest.split_at_checked(rest.find(['.', '[']).unwrap_or(rest.len()))?;
-            let (_, field) = value.as_map()?.iter().find(|(key, _)| key.as_text() == Some(name)).filter(|_| is_name(name))?;
+            let (_, field) =
+                value.as_map()?.iter().find(|(key, _)| key.as_text() == Some(name)).filter(|_| is_field_name(name))?;
             (value, path) = (field, rest);
         }
     }
     Some(value)
-}
-
-/// The keys of a map can be data. Addresses, ids and most tokens are no names by this rule.
-fn is_name(key: &str) -> bool {
-    /// A UUID without its hyphens has 32 characters.
-    const LONGEST: usize = 31;
-    let is_word = key.chars().all(|letter| letter.is_alphanumeric() || "_-$".contains(letter));
-    is_word && key.chars().count() <= LONGEST && key.starts_with(|first: char| !first.is_numeric())
 }
 
 #[cfg(test)]

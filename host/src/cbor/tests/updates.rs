@@ -238,6 +238,21 @@ fn merge_warns_of_the_unknown_field_of_a_changed_item() {
 }
 
 #[test]
+fn merge_warns_of_an_unknown_field_whose_name_another_record_has() {
+    #[derive(Serialize, Deserialize)]
+    struct Line {
+        count: u32,
+        product: Record,
+        #[serde(skip_deserializing)]
+        total: u32,
+    }
+    let lines = list(3, |id| json!({"count": 1, "product": {"id": id}, "total": 5, "id": "secret"}));
+    assert_warns::<Vec<Line>>(&lines, |lines| lines[1].count = 2, ["`items[].id`", "which stored item"]);
+    let lines = list(3, |id| json!({"count": 1, "product": {"id": id}, "total": 5}));
+    assert_eq!(update::<Vec<Line>>(ValueFormat::Cbor, &lines, |lines| lines[1].count = 2).warning, None);
+}
+
+#[test]
 fn merge_does_not_warn_if_nothing_unknown_is_lost() {
     let warning = |stored, change| update::<Vec<Flat<Record>>>(ValueFormat::Cbor, &stored, change).warning;
     assert_eq!(warning(list(3, |id| json!({"number": id, "note": null})), |list| list[1].inner.id = 7), None);
