@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::hashing::QuickSet;
+use super::hashing::{QuickMap, QuickSet};
 use super::ignored::{Field, Verdicts};
 use crate::MAX_NESTING;
 use crate::items::{Container, Parts};
@@ -48,9 +48,15 @@ impl Doubt {
             if fields.is_empty() {
                 continue;
             }
-            let mut written = QuickSet::default();
-            visit_fields(before, 0, &mut |field| _ = written.insert(field.key));
-            unwritten.extend(fields.into_iter().filter(|field| !written.contains(field.key)).map(|field| (field, *cause)));
+            let (mut written, mut elsewhere) = (QuickMap::default(), QuickMap::default());
+            visit_fields(before, 0, &mut |field| _ = written.entry(field.key).or_insert(field.map));
+            // A type can write a field that it ignores, as with `skip_deserializing`. Another record can also have that name.
+            fields.retain(|field| {
+                written
+                    .get(field.key)
+                    .is_none_or(|map| *elsewhere.entry(field.key).or_insert_with(|| is_of_other_record(verdicts, *field, map)))
+            });
+            unwritten.extend(fields.into_iter().map(|field| (field, *cause)));
         }
         verdicts.are_ignored(unwritten.iter().map(|(field, _)| *field));
         let lost = unwritten.into_iter().find(|(field, _)| verdicts.is_ignored(*field) == Some(true));
@@ -83,6 +89,14 @@ impl fmt::Display for Doubt {
         };
         write!(to, "an update drops the unknown field `{path}`, because {why}, or return `Replace`")
     }
+}
+
+/// Whether a field is known to be ignored, beside one that is read and that the `written` record lacks.
+fn is_of_other_record(verdicts: &Verdicts<'_>, field: Field<'_>, written: &[u8]) -> bool {
+    let (Some(stored), Some(written)) = (Container::of(field.map), Container::of(written)) else { return false };
+    let names: QuickSet<_> = written.pairs().map(|(key, _)| key).collect();
+    let is_read = |key, value| verdicts.is_ignored(Field { map: field.map, key, value }) == Some(false);
+    verdicts.is_ignored(field) == Some(true) && stored.pairs().any(|(key, value)| !names.contains(key) && is_read(key, value))
 }
 
 /// Visits the fields of all maps in an item, outer ones first.
