@@ -23,7 +23,8 @@ impl Advice {
         let why = group.why.as_ref()?;
         if group.action == RewriteAction::Skip {
             let problem = if group.has_known_owner {
-                "bellwether did not write them"
+                "they have no envelope, so they count as another program's and stay plain. If they are a guest's bucket, give that \
+                 name `encryption = \"none\"`"
             } else {
                 "no pattern of --unknown-tenants matches the prefix, so they count as another program's"
             };

@@ -335,9 +335,9 @@ impl Caches {
         let layout = policy.named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
         let mut settings = policy.resolve(own, former)?;
-        let serializer = policy.rewritten_to(StageKind::Serializer, own, &settings);
+        let serializer = policy.rewritten_to(StageKind::Serializer, &settings);
         settings.reads_serializers.extend(serializer.filter(|stage| self.stages.serializer(stage).is_ok()));
-        let compressor = policy.rewritten_to(StageKind::Compressor, own, &settings);
+        let compressor = policy.rewritten_to(StageKind::Compressor, &settings);
         settings.reads_compressors.extend(compressor.filter(|stage| self.stages.compressor(stage).is_ok()));
         let (identity, serializer) = (self.stages.identity(&settings.identity)?, self.stages.serializer(&settings.serializer)?);
         let compressor = self.stages.compressor(&settings.compressor)?;

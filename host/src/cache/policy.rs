@@ -135,26 +135,23 @@ impl<'a> Policy<'a> {
     }
 
     /// The platform's stage of a kind, if a rewrite moves the entries of this caller there and the caller's list lacks it. That is so
-    /// for a caller that has chosen one of the further stages which it inherits. A pinned list stays as it is.
-    pub(super) fn rewritten_to(
-        self,
-        kind: StageKind,
-        own: &CacheSettings,
-        settings: &ResolvedSettings<'_>,
-    ) -> Option<StageChoice> {
-        let (chosen, reads, own_reads, list) = match kind {
+    /// for a caller that has chosen one of the further stages which the platform reads. A pinned list stays as it is.
+    pub(super) fn rewritten_to(self, kind: StageKind, settings: &ResolvedSettings<'_>) -> Option<StageChoice> {
+        let (chosen, reads, of_platform, list) = match kind {
             StageKind::Identity => return None,
             StageKind::Serializer => {
-                (&settings.serializer, &settings.reads_serializers, &own.reads_serializers, Pinned::ReadsSerializers)
+                let of_platform = self.enveloped(|it| it.reads_serializers.as_deref());
+                (&settings.serializer, &settings.reads_serializers, of_platform, Pinned::ReadsSerializers)
             }
             StageKind::Compressor => {
-                (&settings.compressor, &settings.reads_compressors, &own.reads_compressors, Pinned::ReadsCompressors)
+                let of_platform = self.enveloped(|it| it.reads_compressors.as_deref());
+                (&settings.compressor, &settings.reads_compressors, of_platform, Pinned::ReadsCompressors)
             }
         };
-        if settings.bare || own_reads.is_some() || self.pins(list) || !reads.contains(chosen) {
+        if settings.bare || self.pins(list) || !of_platform?.contains(chosen) {
             return None;
         }
-        Some(self.stage(kind).named(kind)).filter(|platform| !reads.contains(platform))
+        Some(self.stage(kind).named(kind)).filter(|platform| platform != chosen && !reads.contains(platform))
     }
 
     pub(super) fn platform_keyring(self) -> Option<&'a Keyring> {

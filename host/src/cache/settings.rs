@@ -187,7 +187,7 @@ impl CacheSettings {
 
     /// Further serializers whose entries can be read, for example those that the cache used before.
     ///
-    /// A caller that inherits the platform's list, and writes with a serializer in it, also reads the platform's own serializer,
+    /// A caller that writes with a serializer in the platform's list also reads the platform's own serializer,
     /// unless the list is pinned. A [rewrite](super::Inventory::rewrite) moves its entries there.
     pub fn reads_serializers(self, stages: impl IntoIterator<Item = impl Into<StageChoice>>) -> Self {
         Self { reads_serializers: Some(stages.into_iter().map(Into::into).collect()), ..self }

@@ -236,6 +236,8 @@ async fn caller_with_a_former_stage_reads_what_a_rewrite_makes_unless_the_list_i
     caller(&platform).set("k", &1, None).await.unwrap();
     assert_eq!(rewrite(&platform.inventory(), RewriteOptions::default()).await, (1, 0));
     assert_eq!(caller(&platform).get("k").await, Ok(Some(1)));
+    let with_own_list = platform.cache("c").serializer("json").compressor("lz4").reads_compressors(["none"]).open().unwrap();
+    assert_eq!(with_own_list.get("k").await, Ok(Some(1)));
     for other in [caches.with_defaults(former.pin([Pinned::ReadsCompressors])).unwrap(), caches] {
         assert!(matches!(caller(&other).get::<u8>("k").await, Err(Error::Corrupt(Corrupt::OtherStage { .. }))));
     }
