@@ -10,8 +10,9 @@ use clap::Args;
 
 use super::identity::KEYS;
 use super::report::{Comparison, Report};
-use super::values::{encoded, generated, shown, to_compress, vectors};
+use super::values::{FieldUse, encoded, generated, shown, to_compress, vectors};
 use crate::stage_settings::SettingOptions;
+use crate::value::from_cbor;
 
 /// The build that a stage is compared with.
 #[derive(Args)]
@@ -51,8 +52,8 @@ struct Reading {
     added: Option<String>,
     /// The first input that the reader got wrong, and its result.
     fault: Option<(String, String)>,
-    /// The writer has refused all values.
-    lacks_values: bool,
+    /// Why the inputs prove nothing.
+    gap: Option<String>,
 }
 
 impl Reading {
@@ -66,7 +67,7 @@ impl Reading {
         }
         if let Some(writer) = writer.compressor() {
             match reader.compressor() {
-                Some(reader) => reading.bytes(writer.as_ref(), reader.as_ref()).await,
+                Some(reader) => reading.bytes(writer.as_ref(), reader.as_ref(), given).await,
                 None => reading.fail("any bytes", "it has no compressor"),
             }
         }
@@ -81,11 +82,16 @@ impl Reading {
 
     async fn values(&mut self, writer: &dyn Serializer, reader: &dyn Serializer, given: &[Value]) {
         let values: Vec<_> = given.iter().cloned().chain(generated()).filter_map(|value| encoded(&value)).collect();
+        let (before, mut refused, mut fields) = (self.tried, 0, FieldUse::default());
         for cbor in values.into_iter().chain(vectors().into_iter().map(|(_, cbor)| cbor)) {
-            let Ok(stored) = writer.serialize(cbor.clone()).await else { continue };
+            let Ok(stored) = writer.serialize(cbor.clone()).await else {
+                refused += 1;
+                continue;
+            };
             // The writer's own reading has the defaults of its schema. So a field counts also if no value sets it.
             let Ok(expected) = writer.deserialize(stored.clone()).await else { continue };
             self.tried += 1;
+            fields.add(&from_cbor(&expected).unwrap_or(Value::Null));
             match reader.deserialize(stored).await.map(|read| difference(&expected, &read)) {
                 Ok(None) => {}
                 Ok(Some(found)) if found.kind == DifferenceKind::Added => _ = self.added.get_or_insert(found.path),
@@ -93,11 +99,15 @@ impl Reading {
                 Err(why) => return self.fail(shown(&cbor), why),
             }
         }
-        self.lacks_values = self.tried == 0;
+        // A format without a schema accepts most values, and the names of their fields mean nothing to it.
+        let has_schema = refused > self.tried - before;
+        self.gap = fields.unset().filter(|_| has_schema).map(|names| format!("no --value sets {names}"));
+        self.require_inputs(before, "the writer refuses every value");
     }
 
-    async fn bytes(&mut self, writer: &dyn Compressor, reader: &dyn Compressor) {
-        for (name, plain) in to_compress() {
+    async fn bytes(&mut self, writer: &dyn Compressor, reader: &dyn Compressor, given: &[Value]) {
+        let (before, given) = (self.tried, given.iter().filter_map(|value| Some(("a --value", encoded(value)?))));
+        for (name, plain) in to_compress().into_iter().chain(given) {
             let Ok(Some(stored)) = writer.compress(plain.clone()).await else { continue };
             self.tried += 1;
             match reader.decompress(stored, plain.len() as u64).await {
@@ -106,11 +116,13 @@ impl Reading {
                 Err(why) => return self.fail(name, why),
             }
         }
+        self.require_inputs(before, "the writer compresses no input");
     }
 
     async fn names(&mut self, writer: &dyn Identity, reader: &dyn Identity) {
         /// No content, and the number 1.
         const CONTENTS: [Option<&[u8]>; 2] = [None, Some(&[1])];
+        let before = self.tried;
         for (key, content) in KEYS.into_iter().flat_map(|key| CONTENTS.map(|content| (key, content))) {
             let Ok(name) = writer.generate("cache", key, content).await else { continue };
             self.tried += 1;
@@ -120,15 +132,22 @@ impl Reading {
                 Err(why) => return self.fail(format!("the key {key:?}"), why),
             }
         }
+        self.require_inputs(before, "the writer refuses every key");
+    }
+
+    fn require_inputs(&mut self, tried_before: usize, gap: &str) {
+        if self.tried == tried_before {
+            self.gap = Some(gap.to_owned());
+        }
     }
 
     fn fail(&mut self, input: impl Into<String>, result: impl std::fmt::Display) {
         self.fault.get_or_insert((input.into(), result.to_string()));
     }
 
-    /// `None` if nothing could be tried.
+    /// `None` if too little was tried.
     fn is_right(&self) -> Option<bool> {
-        if self.fault.is_some() { Some(false) } else { (!self.lacks_values).then_some(true) }
+        if self.fault.is_some() { Some(false) } else { self.gap.is_none().then_some(true) }
     }
 
     fn summary(&self) -> String {
@@ -136,7 +155,7 @@ impl Reading {
         match self.is_right() {
             Some(true) => format!("yes ({} tried){added}", self.tried),
             Some(false) => "no".to_owned(),
-            None => "unknown: the writer refuses every value".to_owned(),
+            None => format!("unknown: {}", self.gap.as_deref().unwrap_or_default()),
         }
     }
 }
@@ -172,7 +191,9 @@ pub(super) async fn compare(
     if is_faulty {
         report.advise(format!("The builds cannot share a `format`. {change}"));
     } else if !is_readable {
-        report.advise("The builds could not be compared. Give a --value that the old build accepts, and one for the new build.");
+        report.advise(
+            "The builds could not be compared. Give --value once or several times, so that each field is set to something.",
+        );
     } else if !has_same_settings {
         report.advise(format!("The builds have different settings, and settings are part of the format. {change}"));
     }

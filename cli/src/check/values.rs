@@ -1,5 +1,7 @@
 //! Inputs for stages: those at the limits of formats, and random ones, which are the same in every run.
 
+use std::collections::BTreeMap;
+
 use bellwether::cbor::canonical;
 use bytes::Bytes;
 use ciborium::Value;
@@ -109,6 +111,32 @@ fn replaced<T: Clone>(parts: &[T], at: usize, part: T) -> Vec<T> {
     let mut parts = parts.to_vec();
     parts[at] = part;
     parts
+}
+
+/// Whether some value has set each field. Two builds that confuse two fields agree as long as both are empty.
+///
+/// A field goes by its name alone, because the paths of a recursive schema have no end.
+#[derive(Default)]
+pub(super) struct FieldUse(BTreeMap<String, bool>);
+
+impl FieldUse {
+    pub(super) fn add(&mut self, value: &Value) {
+        let empty = [Value::Null, false.into(), 0.into(), 0.0.into(), "".into()];
+        let containers = [Value::Bytes(Vec::new()), Value::Array(Vec::new()), Value::Map(Vec::new())];
+        value.as_array().into_iter().flatten().for_each(|item| self.add(item));
+        for (name, field) in value.as_map().into_iter().flatten() {
+            if let Some(name) = name.as_text() {
+                *self.0.entry(name.to_owned()).or_default() |= !empty.contains(field) && !containers.contains(field);
+            }
+            self.add(field);
+        }
+    }
+
+    /// The names of the fields that were always empty.
+    pub(super) fn unset(&self) -> Option<String> {
+        let names: Vec<_> = self.0.iter().filter(|(_, is_set)| !**is_set).map(|(name, _)| format!("`{name}`")).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    }
 }
 
 /// The values that formats get wrong.

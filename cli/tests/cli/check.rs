@@ -74,11 +74,15 @@ fn check_finds_an_extra_field_that_is_dropped() {
 #[test]
 fn check_says_whether_two_builds_may_share_a_format() {
     let (yes, no) = (Some(true), Some(false));
-    let third = [ORDER, "--may-refuse", "--setting=version=3"];
+    let first = [r#"--value={"id": 1, "item": "tea", "coupon": "spring"}"#, "--may-refuse"];
+    let third = [r#"--value={"id": 1, "item": "tea", "note": "fragile"}"#, "--may-refuse", "--setting=version=3"];
     for (new, old, args, expected) in [
-        ("example-orders", "example-orders", &third[..2], [yes, yes, yes]),
+        ("example-orders", "example-orders", &first[..], [yes, yes, yes]),
+        // Nothing has tried the field `coupon`.
+        ("example-orders", "example-orders", &[ORDER, "--may-refuse"], [None, None, no]),
+        ("example-rmp", "example-rmp", &[], [yes, yes, yes]),
         ("example-orders", "example-orders", &["--may-refuse"], [None, None, no]),
-        ("example-orders", "test-orders", &third[..2], [no, no, no]),
+        ("example-orders", "test-orders", &first, [no, no, no]),
         ("test-orders", "test-orders", &third, [yes, yes, yes]),
         // The same bytes, but settings are part of a format.
         ("test-orders", "test-orders", &[&third[..], &["--against-setting=version=dropping"]].concat(), [yes, yes, no]),

@@ -165,7 +165,8 @@ async fn follow_the_guide(folder: tempfile::TempDir, versions: [Version; 3]) {
     platform.assert_orders(&platform.restart(1, &[1]).await).await;
 
     // The schema loses a field.
-    let compared = platform.check(&compare.replace("orders-2", "orders-3").replace("orders.", "orders-2."), 2);
+    let compared =
+        platform.check(&compare.replace("orders-2", "orders-3").replace("orders.", "orders-2.").replace("coupon", "note"), 2);
     assert!(compared.status == 1 && compared.stdout.contains("cannot share a `format`"), "{compared:?}");
     let third = platform.restart(2, &[1, 2]).await;
     let of_new_writer = third.caches[0].update("1", |_: Option<Counted>| Counted { id: 0 }).await;

@@ -201,6 +201,9 @@ fn is_equal_number(integer: Header, float: f64) -> bool {
 pub fn is_field_name(key: &str) -> bool {
     /// A UUID without its hyphens has 32 characters.
     const LONGEST: usize = 31;
-    let is_word = key.chars().all(|letter| letter.is_alphanumeric() || "_-$".contains(letter));
+    /// As in `line1` and `sha256`.
+    const MOST_DIGITS: usize = 3;
+    let digits = key.chars().filter(|letter| letter.is_numeric()).count();
+    let is_word = digits <= MOST_DIGITS && key.chars().all(|letter| letter.is_alphanumeric() || "_-$".contains(letter));
     is_word && key.chars().count() <= LONGEST && key.starts_with(|first: char| !first.is_numeric())
 }

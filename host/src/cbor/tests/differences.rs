@@ -39,7 +39,16 @@ fn difference_of_an_added_field_never_hides_a_worse_one() {
 
 #[test]
 fn difference_hides_keys_that_are_data() {
-    for key in ["someone@example.com", "4111111111111111", "a b", "", "\\u001b[2J", "c0ffee00c0ffee00c0ffee00c0ffee00"] {
+    for key in [
+        "someone@example.com",
+        "4111",
+        "DE0012345678",
+        "key_4eC39HqLyjWDarjtT1zd",
+        "a b",
+        "",
+        "\\u001b[2J",
+        "c0ffee00c0ffee00c0ffee00c0ffee00",
+    ] {
         assert_eq!(
             between(&format!(r#"{{"{key}": {{"age": 1}}}}"#), &format!(r#"{{"{key}": {{}}}}"#)).unwrap(),
             "`.*.age` is lost"
