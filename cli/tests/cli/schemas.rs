@@ -80,7 +80,7 @@ impl Platform {
         fs::write(&file, config).unwrap();
         let config = Config::load(file).unwrap();
         let guests = TENANTS.map(|name| config.guest(name).unwrap().clone());
-        let runtime = config.into_builder().unwrap().pooled_instances(0).build().await.unwrap();
+        let runtime = Box::pin(config.into_builder().unwrap().pooled_instances(0).build()).await.unwrap();
         let caches = guests.map(|guest| guest.tenant(&runtime).unwrap().caches().cache("orders").open().unwrap());
         Service { _runtime: runtime, caches }
     }
@@ -194,7 +194,7 @@ async fn schema_of_a_struct_gains_a_field_and_loses_one() {
         options: vec![format!("--setting=version={number}")],
     };
     let first = Version { package: "example-orders", settings: String::new(), options: Vec::new() };
-    Box::pin(follow_the_guide(tempfile::tempdir().unwrap(), [first, later(2), later(3)])).await;
+    follow_the_guide(tempfile::tempdir().unwrap(), [first, later(2), later(3)]).await;
 }
 
 #[tokio::test]
@@ -210,5 +210,5 @@ async fn schema_of_protobuf_gains_a_field_and_loses_one() {
             options: vec![format!("--setting-file=descriptor_set={number}.pb"), "--setting=message=shop.Order".to_owned()],
         }
     });
-    Box::pin(follow_the_guide(folder, versions)).await;
+    follow_the_guide(folder, versions).await;
 }
