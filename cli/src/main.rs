@@ -20,6 +20,7 @@ mod encryption;
 mod entry;
 mod failure;
 mod held_locks;
+mod held_warning;
 mod http_cache;
 mod http_client;
 mod inspect;
@@ -79,6 +80,9 @@ fn main() -> ExitCode {
         }
         Err(why) => Err(Failure::system("cannot start threads", &why)),
     };
+    if !matches!(status, Ok(0)) {
+        output::print_held_warning();
+    }
     ExitCode::from(status.unwrap_or_else(|failure| {
         output::error(&failure);
         failure.status()

@@ -16,6 +16,7 @@ use tracing_subscriber::{EnvFilter, Layer as _};
 
 use crate::args::Command;
 use crate::failure::Failure;
+use crate::held_warning::{self, LogWriter};
 use crate::json_log::{self, JsonLines};
 use crate::settings::Settings;
 use crate::traces::Traces;
@@ -152,8 +153,9 @@ pub(crate) fn init_logging(settings: &Settings, command: &Command) -> Logging {
     // The lines would be written across the screen of `top`.
     let chosen = if matches!(command, Command::Top(_)) && is_terminal() { Some("off".to_owned()) } else { chosen };
     let filter = || chosen.as_ref().and_then(|chosen| EnvFilter::try_new(chosen).ok()).unwrap_or_else(|| EnvFilter::new(default));
+    let holds_warning = verbose == 0 && chosen.is_none() && !is_terminal() && !matches!(command, Command::Serve(_));
     let log = || {
-        let log = tracing_subscriber::fmt::layer().with_writer(stderr.clone());
+        let log = tracing_subscriber::fmt::layer().with_writer(LogWriter { stderr: stderr.clone(), holds_warning });
         if is_json() {
             log.with_ansi(false).fmt_fields(JsonFields::new()).event_format(JsonLines).boxed()
         } else {
@@ -170,6 +172,11 @@ pub(crate) fn init_logging(settings: &Settings, command: &Command) -> Logging {
     }
     let guest_lines = (is_json() && matches!(command, Command::Serve(_))).then(json_log::start_guest_lines);
     Logging { _traces: traces, _guest_lines: guest_lines, _written: written }
+}
+
+/// Prints the warning that the log has held back, if there is one.
+pub(crate) fn print_held_warning() {
+    print(&held_warning::text());
 }
 
 /// Whether the log has a JSON object on each line.

@@ -2,29 +2,40 @@
 #![cfg(target_os = "linux")]
 
 mod floods {
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+    use std::time::{Duration, Instant};
 
     use crate::run::guest;
-    use crate::support::{bellwether, finish};
+    use crate::support::{Ended, bellwether, finish};
 
-    /// What the program prints when a loop has run until its timeout.
-    fn loop_with(priority: &str) -> String {
-        let (guest, has_ended) = (guest("(loop br 0) i32.const 0"), AtomicBool::new(false));
-        let mut command = bellwether(&["run", guest.path().to_str().unwrap(), "--timeout", "8s", "--guest-priority", priority]);
+    /// Runs a guest beside threads that keep all cores busy for 8 s.
+    fn run_beside_other_work(body: &str, args: &[&str]) -> Ended {
+        let (guest, began) = (guest(body), Instant::now());
+        let mut command = bellwether(&[&["run", guest.path().to_str().unwrap()], args].concat());
         let program = command.env_remove("BELLWETHER_TEST_USUAL_PRIORITY").spawn().unwrap();
         std::thread::scope(|scope| {
             for _ in 0..2 * std::thread::available_parallelism().unwrap().get() {
                 scope.spawn(|| {
-                    while !has_ended.load(Relaxed) {
+                    while began.elapsed() < Duration::from_secs(8) {
                         std::hint::spin_loop();
                     }
                 });
             }
-            let ended = finish(program);
-            has_ended.store(true, Relaxed);
-            ended
+            finish(program)
         })
-        .failed(124)
+    }
+
+    /// What the program prints when a loop has run until its timeout.
+    fn loop_with(priority: &str) -> String {
+        run_beside_other_work("(loop br 0) i32.const 0", &["--timeout", "8s", "--guest-priority", priority]).failed(124)
+    }
+
+    #[test]
+    fn guest_that_starves_and_succeeds_leaves_stderr_empty_unless_asked() {
+        let counts = "(local i32) (loop (br_if 0 (i32.lt_u (local.tee 0 (i32.add (local.get 0) (i32.const 1))) (i32.const 2000000000)))) \
+                      i32.const 0";
+        let verbose = run_beside_other_work(counts, &["-v"]);
+        assert!(verbose.status == 0 && verbose.stderr.contains("`--guest-priority normal`"), "{verbose:?}");
+        run_beside_other_work(counts, &[]).ok();
     }
 
     #[test]
