@@ -18,6 +18,9 @@ const SDKS: [(&str, &str, &[&str]); 3] = [
 /// The crates of the SDK for Rust. The tests of a guest run on the library.
 const CRATES: [&str; 3] = ["guest-sdk", "host", "host/cbor"];
 
+/// The modules of the library that no guest reaches: those for operators, and deprecated names.
+const UNREACHED: [&str; 4] = ["inventory", "conversion", "refused_path", "compat"];
+
 /// What tools leave behind.
 const LEFT_OUT: [&str; 2] = ["__pycache__", "node_modules"];
 
@@ -100,6 +103,9 @@ fn crate_files(root: &Path, name: &str, out: &Path) -> io::Result<Vec<File>> {
     while let Some((file, folder)) = open.pop() {
         println!("cargo::rerun-if-changed={}", root.join(&file).display());
         let mut text = fs::read_to_string(root.join(&file)).map_err(|why| io::Error::other(format!("{file}: {why}")))?;
+        if name == "host" {
+            text = without_unreached(&text);
+        }
         let items = syn::parse_file(&text).map_err(|why| io::Error::other(format!("{file}: {why}")))?.items;
         for module in modules(&items, &folder) {
             let end = if root.join(&module).with_extension("rs").exists() { ".rs" } else { "/mod.rs" };
@@ -113,7 +119,7 @@ fn crate_files(root: &Path, name: &str, out: &Path) -> io::Result<Vec<File>> {
             text.truncate(end + 1);
         }
         // A project reaches the library only through the SDK, so it needs neither the library's manual nor the examples in it.
-        if name == "host" {
+        if name != "guest-sdk" {
             let is_doc = |line: &str| ["///", "//!"].iter().any(|start| line.trim_start().starts_with(start));
             text = text.split_inclusive('\n').filter(|line| !is_doc(line)).collect();
         }
@@ -127,6 +133,25 @@ fn crate_files(root: &Path, name: &str, out: &Path) -> io::Result<Vec<File>> {
         found.push((file, copy));
     }
     Ok(found)
+}
+
+/// The source without the statements that declare or export the modules of [`UNREACHED`].
+fn without_unreached(text: &str) -> String {
+    let is_unreached = |line: &str| {
+        let declared = line.trim_start_matches("pub(super) ").strip_prefix("mod ");
+        let path = declared.or_else(|| Some(line.strip_prefix("pub use ")?.trim_start_matches("crate::")));
+        path.and_then(|path| path.split([';', ':']).next()).is_some_and(|module| UNREACHED.contains(&module))
+    };
+    let (mut lines, mut kept) = (text.split_inclusive('\n'), Vec::<&str>::new());
+    while let Some(line) = lines.next() {
+        if !is_unreached(line) {
+            kept.push(line);
+            continue;
+        }
+        while kept.pop_if(|above| above.starts_with("#[") || above.starts_with("///")).is_some() {}
+        let _end = std::iter::once(line).chain(&mut lines).find(|line| line.trim_end().ends_with(';'));
+    }
+    kept.concat()
 }
 
 /// The paths of the compiled modules that have files of their own, without `.rs`.

@@ -42,6 +42,8 @@ fn manifest(mut original: Table, folder: &Path, workspace: &Value) -> Option<Tab
 
         [lints.rust]
         unexpected_cfgs = "allow"
+        // The copy lacks modules that use some of its items.
+        unused = "allow"
     };
     manifest.insert("package".to_owned(), package.into());
     if folder == Path::new(SDK) {
