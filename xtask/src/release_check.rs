@@ -179,7 +179,7 @@ fn split_components(steps: &Steps) -> Result<Job> {
 /// The simulation has a clock of its own, so a busy machine changes nothing.
 fn scheduler(steps: &Steps) -> Result<()> {
     let programs = test_programs::build(steps, &["--lib"])?;
-    let library = programs.iter().find(|it| it.package.ends_with("host")).context("the library has no test program")?;
+    let library = programs.iter().find(|it| it.name == "bellwether").context("the library has no test program")?;
     steps.step("the scheduler against round robin", || {
         let ended = library.command(steps).args(["--ignored", "scheduler::rules::"]).output()?;
         let printed = String::from_utf8_lossy(&ended.stdout);
