@@ -1,6 +1,6 @@
 //! A hash for short keys. That of the standard library would take more time than all the rest of a merge.
 //!
-//! It folds a wide product, as wyhash does. Its factors are secret, so whoever chooses the keys of a map cannot make them collide.
+//! It folds a wide product, as wyhash does. Its factors are secret, so the writer of a value cannot choose keys that collide.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, Hasher, RandomState};
 use std::sync::LazyLock;
