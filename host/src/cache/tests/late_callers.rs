@@ -125,8 +125,10 @@ fn increment_does_not_follow_a_leader_of_another_runtime() {
     let [idle, other] = [(); 2].map(|()| tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
     let turn = other.block_on(contract::revise(&cache, "a", None)).unwrap();
     let [mut first, mut second] = [(); 2].map(|()| Box::pin(cache.increment("a", 1, Some(60 * SECOND))));
-    assert!(idle.block_on(poll_immediate(&mut first)).is_none() && other.block_on(poll_immediate(&mut second)).is_none());
-    drop(turn);
+    assert!(idle.block_on(poll_immediate(&mut first)).is_none());
+    assert!(other.block_on(poll_immediate(&mut second)).is_none());
+    // After a finished turn, the oldest waiter is next. After a dropped one, that would depend on the ages of the two.
+    other.block_on(contract::commit(&turn.1, contract::CborChange::Keep, contract::WriteOptions::default())).unwrap();
     idle.block_on(poll_immediate(first));
     drop(idle);
     assert_eq!(other.block_on(second), Ok(2));
