@@ -11,7 +11,7 @@ use crate::{Error, Result};
 pub fn setting(name: &str) -> Result<String> {
     find(name)?.ok_or_else(|| {
         #[cfg(target_family = "wasm")]
-        let remedy = format!("give it with `--config-value {name}=…` or `--env {name}=…`");
+        let remedy = format!("add it to `config` in the guest's table of the configuration, or give it to all guests with `--config-value {name}=…`");
         #[cfg(not(target_family = "wasm"))]
         let remedy = "call `testing::set_setting` in the test";
         Error::Invalid(format!("the setting {name} is missing: {remedy}"))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use wasip2::clocks::monotonic_clock;
 use wasip2::http::outgoing_handler;
@@ -23,21 +23,30 @@ pub(super) fn exchange(request: &Request<Vec<u8>>, host: String, limit: Option<D
     let nanos = limit.and_then(|limit| u64::try_from(limit.as_nanos()).ok());
     let exchange = Exchange { host, timer: nanos.map(monotonic_clock::subscribe_duration) };
     let head = head(request, &exchange.host)?;
-    let body = head.body().map_err(|()| exchange.broken())?;
+    // A host would send an empty stream in chunks, which some servers refuse for a DELETE.
+    let body = (!request.body().is_empty()).then(|| head.body()).transpose().map_err(|()| exchange.broken())?;
     let pending = outgoing_handler::handle(head, None).map_err(|code| exchange.error(&code))?;
-    exchange.write(body, request.body())?;
+    if let Some(body) = body {
+        exchange.write(body, request.body())?;
+    }
     exchange.wait(&pending.subscribe())?;
     let Some(Ok(response)) = pending.get() else { return Err(exchange.broken()) };
     exchange.read(&response.map_err(|code| exchange.error(&code))?)
 }
 
 fn head(request: &Request<Vec<u8>>, host: &str) -> Result<OutgoingRequest> {
-    let (fields, length) = (Fields::new(), HeaderValue::from(request.body().len()));
+    let (fields, mut headers) = (Fields::new(), request.headers().clone());
+    let too_many = |_| RequestError::Invalid("it has too many headers: leave some out".to_owned());
     // Without a length, the body would be sent in chunks, which some servers refuse.
-    let has_length = !request.body().is_empty() || [Method::POST, Method::PUT, Method::PATCH].contains(request.method());
-    let length_name = CONTENT_LENGTH;
-    let given = request.headers().iter().filter(|(name, _)| **name != length_name);
-    for (name, value) in given.chain(has_length.then_some((&length_name, &length))) {
+    let has_body = !request.body().is_empty() || [Method::POST, Method::PUT, Method::PATCH].contains(request.method());
+    if has_body || headers.contains_key(CONTENT_LENGTH) {
+        headers.try_insert(CONTENT_LENGTH, request.body().len().into()).map_err(too_many)?;
+    }
+    // Some APIs refuse a request without one.
+    if !headers.contains_key(USER_AGENT) {
+        headers.try_insert(USER_AGENT, HeaderValue::from_static("bellwether")).map_err(too_many)?;
+    }
+    for (name, value) in &headers {
         let refused = |_| RequestError::Invalid(format!("the platform refuses the header `{name}`: leave it out"));
         fields.append(name.as_str(), value.as_bytes()).map_err(refused)?;
     }
