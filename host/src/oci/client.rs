@@ -32,8 +32,8 @@ use tower_service::Service;
 use url::Url;
 
 use super::faults;
+use super::link::Link;
 use crate::error::RegistryFault;
-use crate::util::http_link::Link;
 
 /// It includes the proxy's answer, and the handshake of TLS.
 const CONNECT_TIME: Duration = Duration::from_secs(10);

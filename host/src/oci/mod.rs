@@ -25,6 +25,8 @@ mod faults;
 #[cfg(feature = "oci")]
 mod layout;
 #[cfg(feature = "oci")]
+mod link;
+#[cfg(feature = "oci")]
 mod pull;
 #[cfg(feature = "oci")]
 mod push;

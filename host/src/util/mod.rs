@@ -5,8 +5,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub(crate) mod backoff;
 #[cfg(feature = "component")]
 pub(crate) mod blocking;
-#[cfg(any(feature = "http", feature = "oci"))]
-pub(crate) mod http_link;
 pub(crate) mod migrating_task;
 pub(crate) mod schedule;
 #[cfg(test)]

@@ -83,6 +83,10 @@ async fn stalling_server() -> String {
                 while let Ok(Some(line)) = lines.next_line().await {
                     if line.starts_with("GET / ") {
                         writer.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n").await.unwrap();
+                    } else if let Some(size) = line.strip_prefix("GET /whole/").and_then(|rest| rest.split(' ').next()) {
+                        let body = "x".repeat(size.parse().unwrap());
+                        let reply = format!("HTTP/1.1 200 OK\r\ncontent-length: {size}\r\n\r\n{body}");
+                        let _ = writer.write_all(reply.as_bytes()).await;
                     }
                 }
             });
@@ -136,6 +140,18 @@ async fn host_memory_limits_sockets_and_unread_replies() {
     passes(&guest, &format!("drop 50 reply {server} /")).await;
     passes(&guest, &format!("keep 32 reply {server} /")).await;
     fails(&guest, &format!("keep 33 reply {server} /"), "32 open requests").await;
+}
+
+#[tokio::test]
+async fn host_memory_counts_a_short_unread_reply_with_its_size() {
+    let server = stalling_server().await;
+    let (_runtime, tenant, guest) = load(policy().allow(server.parse().unwrap())).await;
+    for (count, size) in [(100, 0), (100, 2), (60, 100_000)] {
+        passes(&guest, &format!("keep {count} reply {server} /whole/{size}")).await;
+    }
+    fails(&guest, &format!("keep 170 reply {server} /whole/100000"), "open requests").await;
+    fails(&guest, &format!("keep 33 reply {server} /whole/200000"), "32 open requests").await;
+    assert_eq!(tenant.remove().await.memory, 0);
 }
 
 #[tokio::test]

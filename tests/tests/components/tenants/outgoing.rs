@@ -176,3 +176,12 @@ async fn layer_leaves_a_guest_its_number_of_open_requests() {
     guest.answers(&["keep-response a.test"; 16].join(";"), "ok").await;
     guest.is_refused("repeat keep-response a.test", &["16 open requests"]).await;
 }
+
+#[tokio::test]
+async fn layer_leaves_a_guest_its_short_unread_replies() {
+    let (port, _heads) = server().await;
+    let runtime = with_layer(async |request, inner| Ok(inner.oneshot(request).await?)).await;
+    let policy = allowing(&format!("127.0.0.1:{port}")).call_limits(CallLimits::default().memory(8 << 20));
+    let (_, guest) = Kind::Plugin.add(&runtime, "shop", policy).await;
+    guest.answers(&vec![format!("keep-response 127.0.0.1:{port}"); 40].join(";"), "ok").await;
+}

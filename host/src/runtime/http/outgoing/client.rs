@@ -13,16 +13,16 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpStream;
 use tower_service::Service;
 use wasmtime_wasi_http::WasiBody;
 
 use super::connect_timeout::TimedConnector;
+use super::open_request::REQUEST_BYTES;
 use super::resolver::{LookUp, Resolver, look_up};
-use super::{PlatformLayer, REQUEST_BYTES, TraceHeaders};
+use super::socket::Socket;
+use super::{PlatformLayer, TraceHeaders};
 use crate::account::{Account, Holding, charged};
 use crate::runtime::allowed_host::Reach;
-use crate::util::http_link::Link;
 use crate::util::lock;
 
 /// The most unused connections of a tenant to one host.
@@ -147,7 +147,7 @@ pub(super) struct Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Link<TcpStream>>;
+    type Response = TokioIo<Socket>;
     type Error = Box<dyn std::error::Error + Send + Sync>;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
@@ -174,7 +174,7 @@ impl Service<Uri> for Connector {
                     (proxy.basic_auth().cloned().into_iter().fold(tunnel, Tunnel::with_auth).call(target).await?, false)
                 }
             };
-            Ok(TokioIo::new(Link { stream: stream.into_inner(), is_proxied }))
+            Ok(TokioIo::new(Socket::new(stream.into_inner(), is_proxied)))
         })
     }
 }

@@ -18,8 +18,11 @@ use tokio::time::{Instant, sleep_until};
 use tower_service::Service;
 use wasmtime_wasi_http::{RequestOptions, WasiBody};
 
-use super::bodies::{RequestBody, ResponseBody, Upload};
-use super::{OpenRequest, Permission, Sender, TIMEOUT, refuse_echo};
+use super::open_request::{OpenRequest, Permission};
+use super::read_ahead::Arrival;
+use super::reply::ResponseBody;
+use super::upload::Upload;
+use super::{Sender, TIMEOUT, refuse_echo};
 use crate::account::Caller;
 use crate::clock::after;
 
@@ -71,9 +74,8 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> Service<Requ
             };
             let (open, _running) = (open.upgrade().ok_or(OutgoingError::HttpRequestDenied)?, attempts.subscribe());
             // A layer that follows redirects lets a stranger choose the host.
-            let permission = Some(Permission::new(&sender.policy, request.uri(), &open.log)?);
-            let attempt = OpenRequest { permission, ..OpenRequest::default() };
-            let sent = sender.send(request.map(boxed), options, Arc::new(attempt), &open.log).await;
+            let attempt = OpenRequest::of_layer(Permission::new(&sender.policy, request.uri(), &open.requests)?);
+            let sent = sender.send(request.map(boxed), options, attempt, &open.requests).await;
             attempts.send_replace(Instant::now());
             sent
         })
@@ -112,8 +114,7 @@ impl PlatformLayer {
         caller: Caller,
     ) -> Result<Response<WasiBody>, OutgoingError> {
         refuse_echo(&request)?;
-        let (upload, attempts) = (Upload::default(), watch::Sender::new(Instant::now()));
-        let mut request = request.map(|body| RequestBody::wrap(body, upload.clone(), Arc::clone(open)));
+        let ((upload, mut request), attempts) = (Upload::of(request, Arc::clone(open)), watch::Sender::new(Instant::now()));
         let origin = Origin { sender: sender.clone(), options, open: Arc::downgrade(open), attempts: attempts.clone() };
         request.extensions_mut().insert(origin);
         request.extensions_mut().insert(caller);
@@ -133,6 +134,9 @@ impl PlatformLayer {
             response = open.while_allowed((*self.0)(request)) => response?,
             () = silence => return Err(OutgoingError::ConnectionReadTimeout),
         };
+        if let Some(arrival) = response.extensions().get::<Arrival>() {
+            arrival.report_to(open);
+        }
         let first_byte = options.first_byte_timeout.map(|time| after(Instant::now(), time));
         Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(open), first_byte, options.between_bytes_timeout)))
     }

@@ -8,7 +8,7 @@ use tracing::Span;
 use tracing::field::Empty;
 use wasmtime_wasi_http::Error;
 
-use super::host_and_port;
+use super::open_request::host_and_port;
 use crate::spans::http::{REDACTED, method_names, protocol_version, redacted_query, server_address};
 use crate::spans::{self, step_span};
 

@@ -1,4 +1,4 @@
-//! The connection below an HTTP client.
+//! The connection below the client of a registry.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,9 +8,9 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A connection that tells the client whether a proxy reads its requests. These then have to name their host.
-pub(crate) struct Link<S> {
-    pub(crate) stream: S,
-    pub(crate) is_proxied: bool,
+pub(super) struct Link<S> {
+    pub(super) stream: S,
+    pub(super) is_proxied: bool,
 }
 
 impl<S> Connection for Link<S> {

@@ -1,0 +1,142 @@
+//! Uploads against a server that breaks the usual order. `tests/requests` tries the same through the SDKs.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use super::*;
+use crate::account::{Account, TenantQuotas};
+
+const PATIENCE: Duration = Duration::from_mins(2);
+static PART: [u8; 1 << 20] = [b'x'; 1 << 20];
+
+/// More than the system's buffers take.
+const PARTS: usize = 64;
+
+/// A body as a guest writes it. The receiver gets the number of parts that were taken before the body was dropped.
+fn written(parts: usize) -> (WasiBody, oneshot::Receiver<usize>) {
+    struct Taken(AtomicUsize, Option<oneshot::Sender<usize>>);
+    impl Drop for Taken {
+        fn drop(&mut self) {
+            let _ = self.1.take().unwrap().send(self.0.load(Relaxed));
+        }
+    }
+    let (sender, receiver) = oneshot::channel();
+    let taken = Taken(AtomicUsize::new(0), Some(sender));
+    let frames = stream::iter(0..parts).map(move |_| {
+        let Taken(count, _) = &taken;
+        count.fetch_add(1, Relaxed);
+        Ok::<_, Infallible>(Frame::data(Bytes::from_static(&PART)))
+    });
+    (WasiBody::new(StreamBody::new(frames).map_err(|never| match never {})), receiver)
+}
+
+/// Starts a request, and returns its task, the server's end of the connection, and the head that has arrived there.
+async fn begin(method: Method, length: Option<usize>, body: WasiBody) -> (Task, TcpStream, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let request = Request::builder().method(method).uri(format!("http://{}/", listener.local_addr().unwrap()));
+    let request = length.into_iter().fold(request, |request, length| request.header(CONTENT_LENGTH, length)).body(body).unwrap();
+    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
+    let pools = connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
+    let task = tokio::spawn(send(pools, request, RequestOptions::default(), Arc::default()));
+    let (mut server, mut head) = (listener.accept().await.unwrap().0, Vec::new());
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(server.read_u8().await.unwrap());
+    }
+    (task, server, String::from_utf8(head).unwrap())
+}
+
+type Task = tokio::task::JoinHandle<Result<Response<WasiBody>, Error>>;
+
+/// Waits until the client has closed its socket. Reading would end the stall, so the server writes until the system refuses that.
+async fn is_closed(mut server: TcpStream) -> bool {
+    let probing = async {
+        while server.write_all(b"H").await.is_ok() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, probing).await.is_ok()
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems may drop what has arrived before a reset")]
+async fn socket_leaves_a_reset_to_its_reader() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = socket::Socket::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(), false);
+    let mut server = listener.accept().await.unwrap().0;
+    client.write_all(b"unread").await.unwrap();
+    server.peek(&mut [0]).await.unwrap();
+    server.write_all(b"answer").await.unwrap();
+    drop(server);
+    for _ in 0..PARTS {
+        client.write_all(&PART).await.unwrap();
+    }
+    let mut answer = Vec::new();
+    assert_eq!(client.read_to_end(&mut answer).await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+    assert_eq!(answer, b"answer");
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems may drop what has arrived before a reset")]
+async fn refusal_of_an_upload_arrives_although_the_server_resets_the_connection() {
+    let (body, taken) = written(PARTS);
+    let (task, mut server, _) = begin(Method::POST, Some(PARTS << 20), body).await;
+    server.write_all(b"HTTP/1.1 401 No\r\ncontent-length: 3\r\n\r\nwho").await.unwrap();
+    drop(server);
+    let response = task.await.unwrap().unwrap();
+    assert_eq!(response.status(), 401);
+    assert_eq!((response.collect().await.unwrap().to_bytes(), taken.await.unwrap()), ("who".into(), PARTS));
+}
+
+#[tokio::test]
+async fn refusal_ends_a_stalled_upload_before_its_guest_looks_at_it() {
+    for (length, parts) in [(Some(PARTS << 20), PARTS), (None, usize::MAX)] {
+        let (body, taken) = written(parts);
+        let (task, mut server, _) = begin(Method::POST, length, body).await;
+        server.write_all(b"HTTP/1.1 413 No\r\ncontent-length: 3\r\n\r\nbig").await.unwrap();
+        let taken = timeout(PATIENCE, taken).await.unwrap().unwrap();
+        assert_eq!(taken == PARTS, length.is_some(), "only a body with a length is discarded to its end");
+        assert!(is_closed(server).await);
+        assert_eq!(task.await.unwrap().unwrap().collect().await.unwrap().to_bytes(), "big");
+    }
+}
+
+#[tokio::test]
+async fn upload_goes_on_after_an_early_success() {
+    let (task, mut server, _) = begin(Method::PUT, Some(PARTS << 20), written(PARTS).0).await;
+    server.write_all(b"HTTP/1.1 202 Yes\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+    drop(task.await.unwrap().unwrap());
+    let received = tokio::io::copy(&mut server.take((PARTS << 20) as u64), &mut tokio::io::sink()).await.unwrap();
+    assert_eq!(received, (PARTS << 20) as u64);
+}
+
+#[tokio::test]
+async fn abort_closes_the_connection_of_a_stalled_upload() {
+    let (task, server, _) = begin(Method::POST, Some(PARTS << 20), written(PARTS).0).await;
+    sleep(Duration::from_millis(100)).await;
+    task.abort();
+    assert!(is_closed(server).await);
+}
+
+#[tokio::test]
+async fn empty_body_is_framed_as_servers_expect() {
+    for (method, body, framing) in [
+        (Method::DELETE, written(0).0, None),
+        (Method::OPTIONS, written(0).0, None),
+        (Method::DELETE, written(1).0, Some("transfer-encoding: chunked")),
+        (Method::POST, WasiBody::default(), Some("content-length: 0")),
+        (Method::GET, WasiBody::default(), None),
+    ] {
+        let (_task, _server, head) = begin(method, None, body).await;
+        assert_eq!(head.lines().find(|line| line.starts_with("transfer-") || line.starts_with("content-")), framing, "{head}");
+    }
+}
