@@ -84,6 +84,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero)]
     timeout: Option<Duration>,
 
+    /// How long a handler can go on after its client has left, so that its `finally` runs and a slow value is stored. Its writes
+    /// fail meanwhile. By default the guest's `disconnect_grace` in the configuration, or else 0s, which cancels it at once.
+    #[arg(long, value_name = "TIME", value_parser = time::parse_with_unit)]
+    disconnect_grace: Option<Duration>,
+
     /// How many requests a guest handles at once. Others wait for a second, and then get the status 503. By default 1000.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     concurrency: Option<u32>,

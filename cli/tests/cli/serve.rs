@@ -16,6 +16,7 @@ use crate::shared::component;
 use crate::support::{before_default_timeouts, bellwether, finish, redis, run, until};
 
 mod clients;
+mod disconnects;
 mod encryption;
 mod handlers;
 mod http_cache;

@@ -304,6 +304,7 @@ fn call_limits(guest: &file::Guest) -> CallLimits {
     set_size(&mut limits.call_bytes, guest.call_bytes);
     set_size(&mut limits.bytes, guest.bytes);
     set_size(&mut limits.output, guest.output);
+    set_time(&mut limits.disconnect_grace, guest.disconnect_grace);
     set_time(&mut limits.max_lease, guest.max_lease);
     set_time(&mut limits.min_retry, guest.min_retry);
     limits.table = guest.table.unwrap_or(limits.table);

@@ -405,6 +405,8 @@ pub(super) struct Guest {
     pub(super) deadline: Option<Time>,
     /// How long one run or request can compute. By default there is no limit.
     pub(super) processor_time: Option<Time>,
+    /// How long an HTTP handler can go on after its client has left. By default it is cancelled at once.
+    pub(super) disconnect_grace: Option<Time>,
     /// The memory of a guest. What it reads from caches can take as much memory of the host again.
     pub(super) memory: Option<Size>,
     /// The number of elements in the tables of a guest.

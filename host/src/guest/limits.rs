@@ -60,6 +60,9 @@ pub struct CallLimits {
     pub http_concurrency: usize,
     /// How long a further request waits for its turn. 1 s by default. Then the answer is 503.
     pub http_wait: Duration,
+    /// How long an HTTP handler that has started can go on after its client has left, for example to bill the answer or to store a
+    /// slow value. Its writes fail as on a closed socket, and its other limits still apply. By default it is cancelled at once.
+    pub disconnect_grace: Duration,
 }
 
 impl Default for CallLimits {
@@ -82,6 +85,7 @@ impl Default for CallLimits {
             http_body: 16 << 20,
             http_concurrency: 1_000,
             http_wait: Duration::from_secs(1),
+            disconnect_grace: Duration::ZERO,
         }
     }
 }
@@ -170,5 +174,10 @@ impl CallLimits {
     /// Sets [`http_wait`](field@Self::http_wait).
     pub fn http_wait(self, http_wait: Duration) -> Self {
         Self { http_wait, ..self }
+    }
+
+    /// Sets [`disconnect_grace`](field@Self::disconnect_grace).
+    pub fn disconnect_grace(self, disconnect_grace: Duration) -> Self {
+        Self { disconnect_grace, ..self }
     }
 }

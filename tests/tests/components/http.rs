@@ -19,6 +19,8 @@ use tokio::net::TcpListener;
 use crate::compiled::{code_cache, compiled};
 use crate::fixtures::unlisted;
 
+mod disconnects;
+
 async fn runtime(store: &str) -> Runtime {
     Runtime::builder().store(store).code_cache(code_cache()).build().await.unwrap()
 }

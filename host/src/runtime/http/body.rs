@@ -16,8 +16,8 @@ use http_body_util::Full;
 use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use super::disconnect::Attended;
 use super::handler::Handler;
-use crate::account::Account;
 
 /// What the bodies of one request and its handler tell each other.
 #[derive(Default)]
@@ -116,9 +116,7 @@ struct GuestBody {
     ahead: VecDeque<Result<Frame<Bytes>, Error>>,
     /// The rest; `None` after its end.
     body: Option<WasiBody>,
-    handler: Handler,
-    progress: Arc<Progress>,
-    account: Arc<Account>,
+    attended: Attended,
     /// The bytes that are still to come, if the response says how many there are. The server does not ask for the end of such a body.
     left: Option<u64>,
     /// Whether the client gets no body, as after `HEAD` or with 304.
@@ -157,25 +155,18 @@ impl ResponseBody {
         Self(Source::Host(text))
     }
 
-    pub(super) fn of_guest(
-        head: &Parts,
-        body: WasiBody,
-        mut handler: Handler,
-        progress: Arc<Progress>,
-        account: Arc<Account>,
-        is_head: bool,
-    ) -> Self {
+    pub(super) fn of_guest(head: &Parts, body: WasiBody, mut attended: Attended, is_head: bool) -> Self {
         let is_bodiless = is_head || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
         // The body of a handler of WASI 0.2 does not know its length.
         let announced = || head.headers.get(CONTENT_LENGTH).filter(|_| !is_bodiless)?.to_str().ok()?.parse().ok();
         let left = body.size_hint().exact().or_else(announced);
-        let (ahead, body) = read_ahead(body, &mut handler);
-        handler.detach();
+        let (ahead, body) = read_ahead(body, &mut attended.handler);
+        attended.handler.detach();
         // A length spares the server and the client the chunks. The response to `HEAD` would have that of another body.
-        let is_whole = body.is_none() && !ahead.is_empty() && !is_bodiless && !progress.has_failed.load(Relaxed);
+        let is_whole = body.is_none() && !ahead.is_empty() && !is_bodiless && !attended.progress.has_failed.load(Relaxed);
         let size = |frame: &Result<Frame<Bytes>, Error>| Some(frame.as_ref().ok()?.data_ref()?.len() as u64);
         let left = left.or_else(|| is_whole.then(|| ahead.iter().map(size).sum()).flatten());
-        Self(Source::Guest(GuestBody { ahead, body, handler, progress, account, left, is_bodiless }))
+        Self(Source::Guest(GuestBody { ahead, body, attended, left, is_bodiless }))
     }
 }
 
@@ -185,17 +176,21 @@ impl GuestBody {
             (None, Some(body)) => ready!(Pin::new(body).poll_frame(cx)),
             (ahead, _) => ahead,
         };
-        let frame = frame.or_else(|| self.progress.has_failed.load(Relaxed).then_some(Err(Error::HttpResponseIncomplete)));
+        let frame =
+            frame.or_else(|| self.attended.progress.has_failed.load(Relaxed).then_some(Err(Error::HttpResponseIncomplete)));
         match &frame {
-            None => self.handler.finish(),
+            None => self.attended.handler.finish(),
             Some(Ok(frame)) => {
                 let size = frame.data_ref().map_or(0, |data| data.len() as u64);
                 self.left = self.left.map(|left| left.saturating_sub(size));
             }
             Some(Err(why)) => {
-                tracing::warn!(tenant = self.account.label(), "the response of a guest broke off: {why}");
+                tracing::warn!(
+                    tenant = self.attended.guest.0.loaded.account().label(),
+                    "the response of a guest broke off: {why}"
+                );
                 // The handler has given the response up, not the client. It may still have to log the reason and clean up.
-                self.handler.finish();
+                self.attended.handler.finish();
             }
         }
         Poll::Ready(frame)
@@ -209,7 +204,7 @@ impl GuestBody {
 impl Drop for GuestBody {
     fn drop(&mut self) {
         if self.is_bodiless || self.left == Some(0) || self.is_read() {
-            self.handler.finish();
+            self.attended.handler.finish();
         }
     }
 }
@@ -228,7 +223,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Source::Host(text) => text.is_end_stream(),
-            Source::Guest(body) => body.is_read() && !body.progress.has_failed.load(Relaxed),
+            Source::Guest(body) => body.is_read() && !body.attended.progress.has_failed.load(Relaxed),
         }
     }
 

@@ -54,12 +54,12 @@ impl Handler {
     }
 
     /// Waits until it has sent the beginning of its response, or never will.
-    pub(super) async fn head<T>(&mut self, mut head: Receiver<T>) -> Result<T, Canceled> {
+    pub(super) async fn head<T>(&mut self, head: &mut Receiver<T>) -> Result<T, Canceled> {
         poll_fn(|cx| {
             self.advance();
-            let State::Inline { relay, waker, .. } = &self.state else { return Pin::new(&mut head).poll(cx) };
+            let State::Inline { relay, waker, .. } = &self.state else { return Pin::new(&mut *head).poll(cx) };
             // A handler that computes sends it from another thread.
-            let head = Pin::new(&mut head).poll(&mut Context::from_waker(waker));
+            let head = Pin::new(&mut *head).poll(&mut Context::from_waker(waker));
             if head.is_pending() {
                 relay.wake_with(cx);
             }
@@ -76,6 +76,19 @@ impl Handler {
             State::Ended(end) => end.take(),
             State::Inline { .. } => None,
         }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        match &self.state {
+            State::Inline { .. } => true,
+            State::Task(task) => !task.is_finished(),
+            State::Ended(_) => false,
+        }
+    }
+
+    /// Moves it out, and leaves one that has ended.
+    pub(super) fn take(&mut self) -> Self {
+        Self { state: std::mem::replace(&mut self.state, State::Ended(None)), rest: self.rest }
     }
 
     /// Lets one without a task do what it can do now.
@@ -128,7 +141,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn handler_that_ends_with_its_response_needs_no_task() {
-        let (sender, head) = oneshot::channel();
+        let (sender, mut head) = oneshot::channel();
         let work = async move {
             tokio::task::yield_now().await;
             sleep(MOMENT).await;
@@ -136,14 +149,14 @@ mod tests {
             Ok(())
         };
         let mut handler = Handler::inline(work, MOMENT);
-        assert_eq!(handler.head(head).await, Ok(200));
+        assert_eq!(handler.head(&mut head).await, Ok(200));
         handler.detach();
         assert_eq!(tasks(), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn handler_goes_on_after_its_response_without_being_polled() {
-        let ((sender, head), (done, is_done)) = (oneshot::channel(), oneshot::channel());
+        let ((sender, mut head), (done, is_done)) = (oneshot::channel(), oneshot::channel());
         let work = async move {
             sender.send(200).unwrap();
             sleep(MOMENT).await;
@@ -151,20 +164,20 @@ mod tests {
             Ok(())
         };
         let mut handler = Handler::inline(work, MOMENT);
-        assert_eq!(handler.head(head).await, Ok(200));
+        assert_eq!(handler.head(&mut head).await, Ok(200));
         handler.detach();
         assert_eq!(is_done.await, Ok(()));
     }
 
     #[tokio::test]
     async fn handler_that_panics_does_not_end_its_caller() {
-        let (sender, head) = oneshot::channel::<()>();
+        let (sender, mut head) = oneshot::channel::<()>();
         let work = async move {
             let _sender = sender;
             panic!("on purpose")
         };
         let mut handler = Handler::inline(work, MOMENT);
-        assert_eq!(handler.head(head).await, Err(Canceled));
+        assert_eq!(handler.head(&mut head).await, Err(Canceled));
         assert!(handler.end().await.is_none());
     }
 }

@@ -14,14 +14,15 @@
 //! ```
 //!
 //! Each request has an instance of its own, which ends with it. So the locks that it still holds are released, and no request can leave
-//! anything behind for another client. A client that goes away ends its instance. With [`GuestPolicy::reuse`], an instance serves
-//! several requests, one after the other.
+//! anything behind for another client. A client that leaves ends its instance, at once or after
+//! [`disconnect_grace`](field@CallLimits::disconnect_grace). With [`GuestPolicy::reuse`], an instance serves several requests, one after
+//! the other.
 
 use std::convert::Infallible;
 use std::error::Error as StdError;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ use tracing::Instrument as _;
 use wasmtime::Store;
 use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime_wasi_http::handler::ProxyPre;
-use wasmtime_wasi_http::{p2, p3};
+use wasmtime_wasi_http::{WasiBody, p2, p3};
 
 use super::call::Call;
 use super::call::ranking::{Origin, RequestLimits};
@@ -64,12 +65,14 @@ use crate::error::Error;
 use crate::spans::{self, ErrorType as _, step_span};
 
 mod body;
+mod disconnect;
 mod handler;
 mod instance;
 mod outgoing;
 
 pub use body::ResponseBody;
 use body::{LimitedBody, Progress};
+use disconnect::{Attended, AwaitedHead};
 use handler::Handler;
 pub(super) use instance::add_to_linker;
 use instance::{Exchange, Instance};
@@ -94,6 +97,7 @@ struct Shared {
     turns: Arc<Turns>,
     pool: Arc<Pool<Box<Instance>>>,
     is_inline: bool,
+    has_logged_cancellation: Arc<AtomicBool>,
 }
 
 impl Tenant {
@@ -133,7 +137,16 @@ impl Exports for ProxyPre<Host> {
 impl HttpGuest {
     fn new((loaded, builds): (Loaded, Arc<Builds<ProxyPre<Host>>>)) -> Self {
         let (pool, turns, settings) = (Pool::new(&loaded, &builds.replacements, 0), Turns::new(None), GuestRun::default());
-        Self(Arc::new(Shared { loaded, builds, settings, own_limits: None, turns, pool, is_inline: false }))
+        Self(Arc::new(Shared {
+            loaded,
+            builds,
+            settings,
+            own_limits: None,
+            turns,
+            pool,
+            is_inline: false,
+            has_logged_cancellation: Arc::default(),
+        }))
     }
 
     pub(crate) fn load_on_this_thread(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
@@ -217,7 +230,7 @@ impl HttpGuest {
     /// The response is 400 without a host, 408 if its body stalls, 413 for one over the limit, 503 with `Retry-After` if too many requests are
     /// handled, the handler is overloaded or the machine has no room for an instance, 504 if the
     /// handler takes too long, and 500 if it fails; the log has the reasons. If it fails after its response has begun, the body ends with an
-    /// error. Dropping the future or the body ends the handler.
+    /// error. Dropping the future or the body ends the handler, at once or after [`disconnect_grace`](field@CallLimits::disconnect_grace).
     ///
     /// A spent quota of the tenant gives 429 with `Retry-After`, and a removed tenant or a shutdown 503.
     ///
@@ -257,7 +270,9 @@ impl HttpGuest {
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
         let request = with_host(request)?;
-        let CallLimits { http_body: max, http_response, http_concurrency, http_wait, .. } = self.limits();
+        let of_policy = self.0.loaded.tenant.call_limits();
+        let CallLimits { http_body: max, http_response, http_concurrency, http_wait, .. } =
+            self.0.own_limits.unwrap_or(of_policy);
         if request.body().size_hint().lower() > max {
             return Err(too_large(max));
         }
@@ -267,38 +282,42 @@ impl HttpGuest {
         let route = Route::of_request(&request);
         let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
         let call = loaded.admit(settings, Origin::Request(&limits), route).await.map_err(refused)?;
-        let (head, response) = oneshot::channel();
-        let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
-        let mut handler = self.start(exchange, call, http_response).await.map_err(|why| failed(&why))?;
-        let response = match in_time(http_response, &progress, handler.head(response)).await {
+        let (sender, head) = oneshot::channel();
+        let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress) };
+        let handler = self.start(exchange, call, http_response).await.map_err(|why| failed(&why))?;
+        let awaited = Some(AwaitedHead { head, since: Instant::now(), limit: http_response });
+        let mut attended = Attended { handler, awaited, progress, guest: self.clone(), grace: of_policy.disconnect_grace };
+        // The grace is for a client that leaves, not for a handler that has broken a limit.
+        let (head, body) = self.head(&mut attended, max).await.inspect_err(|_| drop(attended.handler.take()))?.into_parts();
+        attended.awaited = None;
+        let body = ResponseBody::of_guest(&head, body, attended, is_head);
+        Ok(Response::from_parts(head, body))
+    }
+
+    /// Waits for the beginning of the response. `max` is the limit of the request's body.
+    async fn head(&self, attended: &mut Attended, max: u64) -> Result<Response<WasiBody>, Failure> {
+        let without_response = || Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "the handler returned without a response");
+        let Attended { handler, awaited: Some(AwaitedHead { head, since, limit }), progress, .. } = attended else {
+            return Err(without_response());
+        };
+        Err(match in_time(*limit, *since, progress, handler.head(head)).await {
             // Whatever the handler made of a part of the body.
-            Ok(_) if progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
-            Ok(Ok(Ok(response))) => response,
+            Ok(_) if progress.is_too_large.load(Relaxed) => too_large(max),
+            Ok(Ok(Ok(response))) => return Ok(response),
             // Wasmtime also sends an error for a handler of WASI 0.2 that is ending. Its own error says more.
             Ok(Ok(Err(why))) => {
                 let own = timeout(ENDING, handler.end()).await.ok().flatten().and_then(Result::err);
-                return Err(failed(&own.unwrap_or_else(|| GuestError::of_trap(self.name(), &why, None, ""))));
+                failed(&own.unwrap_or_else(|| GuestError::of_trap(self.name(), &why, None, "")))
             }
             // The handler has ended. Its own error says more.
             Ok(Err(oneshot::Canceled)) => {
-                return Err(match handler.end().await {
-                    Some(Err(why)) => failed(&why),
-                    _ => Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "the handler returned without a response"),
-                });
+                handler.end().await.and_then(Result::err).map_or_else(without_response, |why| failed(&why))
             }
             Err(_) if progress.waits_for_client.load(Relaxed) => {
-                let why = format!("the client sent no part of its request for {http_response:?}");
-                return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, why));
+                Failure::new(StatusCode::REQUEST_TIMEOUT, format!("the client sent no part of its request for {limit:?}"))
             }
-            Err(_) => {
-                let why = format!("the handler did not respond within {http_response:?}");
-                return Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, why));
-            }
-        };
-        let account = Arc::clone(self.0.loaded.account());
-        let (head, body) = response.into_parts();
-        let body = ResponseBody::of_guest(&head, body, handler, progress, account, is_head);
-        Ok(Response::from_parts(head, body))
+            Err(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, late_response(*limit)),
+        })
     }
 
     /// `rest` is how long the handler can go on after its response.
@@ -327,14 +346,23 @@ impl HttpGuest {
 }
 
 /// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.
-async fn in_time<T>(time: Duration, progress: &Progress, head: impl Future<Output = T>) -> Result<T, Elapsed> {
-    let (mut head, mut since) = (pin!(head), Instant::now());
+async fn in_time<T>(
+    time: Duration,
+    mut since: Instant,
+    progress: &Progress,
+    head: impl Future<Output = T>,
+) -> Result<T, Elapsed> {
+    let mut head = pin!(head);
     loop {
         match (timeout_at(after(since, time), &mut head).await, progress.read_at()) {
             (Err(_), Some(read)) if read > since => since = read,
             (head, _) => return head,
         }
     }
+}
+
+fn late_response(limit: Duration) -> String {
+    format!("the handler did not respond within {limit:?}: to give it longer, raise `--timeout` or `http_response`")
 }
 
 /// Finds the handler of a component. An error says why it has none.

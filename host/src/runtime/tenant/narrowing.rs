@@ -218,6 +218,7 @@ fn limits(limit: Limit, all: &[CallLimits; 3]) -> CallLimits {
         http_body: number(|one| one.http_body),
         http_concurrency: limit.of(all.map(|one| one.http_concurrency)),
         http_wait: time(|one| one.http_wait),
+        disconnect_grace: time(|one| one.disconnect_grace),
     }
 }
 

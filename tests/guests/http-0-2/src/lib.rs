@@ -151,6 +151,23 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 ResponseOutparam::set(out, Ok(response));
                 sleep(Duration::from_hours(1));
             }
+            // Waits for a lock, and answers until the client leaves.
+            ["bill", gate, customer] => {
+                let _serving = open_lock(&format!("serving-{customer}")).acquire(Wait::Forever).unwrap();
+                open_lock(gate).acquire(Wait::Forever).unwrap().unwrap().release().unwrap();
+                let response = OutgoingResponse::new(Fields::new());
+                let body = response.body().unwrap();
+                ResponseOutparam::set(out, Ok(response));
+                let stream = body.write().unwrap();
+                let end = std::iter::repeat_with(|| stream.blocking_write_and_flush(&[b'x'; 4096])).find_map(Result::err);
+                assert!(matches!(end, Some(StreamError::Closed)));
+                count_visit(customer);
+            }
+            ["bill-broken-upload", customer] => {
+                let _serving = open_lock(&format!("serving-{customer}")).acquire(Wait::Forever).unwrap();
+                read(&request.consume().unwrap()).unwrap_err();
+                count_visit(customer);
+            }
             ["hungry"] => respond(out, &std::hint::black_box(vec![1; 1 << 30])),
             ["nothing"] => {}
             ["trap"] => panic!("on purpose"),

@@ -101,6 +101,20 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 wit_bindgen::spawn_local(async move { drop(lock.acquire().await) });
                 Ok(respond(200, b"later".to_vec()))
             }
+            // Waits for a lock, and answers until the client leaves.
+            ["bill", gate, customer] => {
+                let acquire = async |name: &str| Lock::open(name, LockOptions::default()).unwrap().acquire().await.unwrap();
+                let (serving, customer) = (acquire(&format!("serving-{customer}")).await, customer.to_owned());
+                acquire(gate).await.release().await.unwrap();
+                let ((mut body, contents), (_no_trailers, trailers)) = (wit_stream::new(), wit_future::new(|| Ok(None)));
+                wit_bindgen::spawn_local(async move {
+                    while body.write_all(vec![b'x'; 4096]).await.is_empty() {}
+                    let billing = acquire(&customer).await;
+                    Cache::open("visits").unwrap().set(&customer, &1).await.unwrap();
+                    drop((billing, serving));
+                });
+                Ok(Response::new(Fields::new(), Some(contents), trailers).0)
+            }
             // Tests change these bytes in the file, so the optimiser has to keep them together.
             ["build"] => Ok(respond(200, std::hint::black_box(b"build 1").to_vec())),
             ["loop"] => loop {

@@ -168,7 +168,7 @@ fn settings_of(schema: &Value, path: &str) -> Vec<String> {
 const VALUES: &[(&str, &str)] = &[
     ("'7s'", "deadline processor_time max_lease min_retry wait max_wait timeout idle_timeout shutdown_delay connect_timeout"),
     ("'7m'", "response_timeout expire failures near_age refresh_timeout soft_timeout stale_copies stale_if_error update_timeout"),
-    ("'7m'", "period compile_time transfer_time max_expire"),
+    ("'7m'", "period compile_time transfer_time max_expire disconnect_grace"),
     ("'777MiB'", "bytes call_bytes memory output write_bytes max_body max_batch_bytes max_content max_key max_value near_size"),
     ("'7GiB'", "cache_size compile_memory max_size compress_from interpreter_pool"),
     ("7", "calls reuse cores requests_at_once concurrency instances jitter refresh_ahead max_batch capacity count tenants"),
