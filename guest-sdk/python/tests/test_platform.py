@@ -1,5 +1,6 @@
 """Settings and outgoing requests, outside a component."""
 
+import io
 from urllib.error import HTTPError, URLError
 from urllib.request import ProxyHandler, Request, build_opener, urlopen
 
@@ -31,6 +32,25 @@ def test_request_goes_by_https(secure_upstream):
     assert http.request("POST", f"https://{secure_upstream}/ok", body=b"sent").body == b"sent"
 
 
+@pytest.mark.parametrize("make", [lambda: "é", lambda: bytearray("é".encode()), lambda: io.BytesIO("é".encode()), lambda: [b"\xc3", b"\xa9"]])
+def test_body_can_be_a_text_a_file_or_an_iterable(upstream, make):
+    assert http.request("POST", f"http://{upstream}/ok", body=make(), headers={"content-length": "2"}).text == "é"
+
+
+def test_stream_gives_what_has_arrived_and_then_keeps_failing(upstream):
+    with http.stream("POST", f"http://{upstream}/cut", body=b"one\n") as response:
+        assert (response.status, response.header("Content-Length"), next(response.body)) == (418, "5", b"one\n")
+        for _ in range(2):
+            with pytest.raises(UnavailableError, match="incomplete"):
+                response.body.read()
+
+
+def test_stream_can_be_answered_by_a_test(upstream):
+    testing.answer_requests(lambda request: http.Response(200, body=request.body))
+    with http.stream("POST", f"https://{upstream}", body=iter([b"one\nt", b"wo\n"])) as response:
+        assert list(response.body) == [b"one\n", b"two\n"]
+
+
 def test_request_can_be_answered_by_a_test(upstream):
     testing.answer_requests(lambda request: http.Response(200, [("Content-Type", "text/plain; charset=latin-1")], request.body))
     assert http.request("PUT", f"https://{upstream}", body=b"\xe9").text == "é"
@@ -44,7 +64,10 @@ def test_request_can_be_answered_by_a_test(upstream):
         {"url": "http://127.0.0.1:x/"},
         {"method": "G T"},
         {"headers": {"a": "\n"}},
-        {"body": "text"},
+        {"body": {"a": 1}},
+        {"body": b"a", "json": 1},
+        {"body": [b"ab"], "headers": {"content-length": "1"}},
+        {"body": [b"ab"], "headers": {"content-length": "3"}},
         {"timeout": 0},
     ],
 )

@@ -2,6 +2,7 @@
 
 import importlib
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -95,6 +96,14 @@ def test_warm_up_accepts(run, body, top):
 def test_warm_up_fails_with_a_remedy(run, upstream, target, body, top, error):
     with pytest.raises(Failure, match=f"(?s){error}"):
         run(target, body.replace("UPSTREAM", upstream), top)
+
+
+def test_warm_up_answers_the_clients_of_libraries_and_refuses_them_otherwise(run, upstream):
+    top = "import httpx, requests\nclient = httpx.Client()\ndef answer(): testing.answer_requests(lambda _: http.Response(299))"
+    body = f"assert requests.get('https://{upstream}').status_code == client.get('http://{upstream}').status_code == 299"
+    app = run("site_app:answer /view", body, top)
+    with pytest.raises(Failure, match="no network: call `testing.answer_requests`"):
+        warm_up(app, ["/view"], str(Path(app.__file__).parent))
 
 
 def test_warm_up_can_put_a_variable_back(run):

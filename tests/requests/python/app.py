@@ -4,6 +4,7 @@ import json
 import sys
 from typing import Any
 
+import calls
 import httpx
 import requests
 
@@ -22,8 +23,15 @@ def shown(status: int, body: bytes) -> str:
 
 def by_sdk(order: Order) -> str:
     try:
-        reply = http.request(order["method"], order["url"], headers=order["headers"], body=body_of(order) or b"", timeout=order["timeout"])
-        return shown(reply.status, reply.body if order["read"] == "all" else b"")
+        options = {"headers": order["headers"], "body": body_of(order) or b"", "timeout": order["timeout"]}
+        if order["read"] == "all":
+            whole = http.request(order["method"], order["url"], **options)
+            return shown(whole.status, whole.body)
+        reply = http.stream(order["method"], order["url"], **options)
+        body = reply.body.read1() if order["read"] == "first" else b""
+        if order["read"] != "none":
+            reply.close()
+        return shown(reply.status, body)
     except Error as why:
         return f"{'timeout' if 'timeout' in str(why) else 'failed'}: {why}"
 
@@ -58,7 +66,7 @@ def by_httpx(order: Order) -> str:
 
 
 def carry_out(orders: str) -> str:
-    clients = {"sdk": by_sdk, "requests": by_requests, "httpx": by_httpx}
+    clients = {"sdk": by_sdk, "requests": by_requests, "httpx": by_httpx, "calls": calls.evaluate}
     return json.dumps([sorted({clients[order["client"]](order) for _ in range(order["times"])}) for order in json.loads(orders)])
 
 

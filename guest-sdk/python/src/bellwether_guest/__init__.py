@@ -3,6 +3,7 @@
 Outside a component they are in memory, so that a guest can be tested without a build: see `bellwether_guest.testing`.
 """
 
+from . import _bindings, _clients
 from ._arguments import Duration
 from ._cache import Cache, Herd
 from ._cached import CachedFunction, CachedMethod
@@ -65,3 +66,6 @@ __all__ = [
     "setting",
     "sleep",
 ]
+
+if _bindings.IN_COMPONENT:
+    _clients.install()

@@ -12,24 +12,21 @@ from http import client
 from types import SimpleNamespace
 from typing import Any
 from urllib.error import URLError
-from urllib.parse import quote
 
-from . import http
+from . import _exchange, http
 from ._arguments import millis
 from ._bindings import Absent
+from ._clients import routing
 from ._errors import Error, InvalidError, UnavailableError
+from ._exchange import Fault
 from ._wasi_http import Failure
-
-_refuse_scheme = urllib.request.UnknownHandler.unknown_open
 
 
 def install() -> None:
     """In a world without outgoing requests, plain HTTP still works over sockets. The host applies its own proxies."""
-    if isinstance(http._outgoing, Absent):
-        return
-    # Each result of `build_opener` asks this handler last, also one that exists already.
-    urllib.request.UnknownHandler.unknown_open = _open_unknown  # type: ignore[method-assign, assignment]
-    if vars(urllib.request)["_opener"] is None:
+    # Each result of `build_opener` has such a handler, also one that exists already.
+    urllib.request.HTTPSHandler.https_open = _open_secure  # type: ignore[method-assign]
+    if not isinstance(_exchange.outgoing, Absent) and vars(urllib.request)["_opener"] is None:
         urllib.request.install_opener(urllib.request.build_opener(_Handler, urllib.request.ProxyHandler({})))
 
 
@@ -42,17 +39,14 @@ def intercept() -> None:
         if http._answer is None:
             return do_open(self, http_class, req, **options)
         # A proxy of the machine that runs the tests means nothing to a component.
-        return _open(urllib.request.Request(req.full_url, req.data, dict(req.header_items()), method=req.get_method()), req.timeout)
+        direct = urllib.request.Request(req.full_url, req.data, dict(req.header_items()), method=req.get_method())
+        return _open(direct, req.timeout, options.get("context"))
 
     urllib.request.AbstractHTTPHandler.do_open = open_or_answer  # type: ignore[method-assign]
 
 
-def _open_unknown(self: urllib.request.UnknownHandler, req: urllib.request.Request) -> client.HTTPResponse:
-    if req.type != "https":
-        _refuse_scheme(self, req)
-    handler = _Handler()
-    handler.add_parent(self.parent)
-    return handler.http_open(handler.http_request(req))
+def _open_secure(self: Any, req: Any) -> client.HTTPResponse:
+    return _open(req, req.timeout, self._context)
 
 
 class _Handler(urllib.request.HTTPHandler):
@@ -62,25 +56,24 @@ class _Handler(urllib.request.HTTPHandler):
         return _open(req, req.timeout)
 
 
-def _open(req: Any, timeout: Any) -> client.HTTPResponse:
+def _open(req: Any, timeout: Any, context: Any = None) -> client.HTTPResponse:
     try:
+        routing.refuse(routing.PROXY if req._tunnel_host or req.has_proxy() else routing.obstacle_in_context(context))
         return _Response(req, _send(req, timeout))
     except Error as error:
         raise _url_error(error) from error
 
 
 def _send(req: Any, timeout: Any) -> http.Response:
-    if req._tunnel_host or req.has_proxy():
-        raise InvalidError("a component cannot choose a proxy for HTTPS: set `HTTPS_PROXY` for the host")
     headers = {name.lower(): value.decode("latin-1") if isinstance(value, bytes) else str(value) for name, value in req.header_items()}
     method, body = req.get_method().upper(), _body(req.data)
     if req.data is not None or "content-length" in headers or method in http._METHODS_WITH_BODY:
         headers["content-length"] = str(len(body))
     headers.setdefault("accept-encoding", "identity")
-    # A signature can cover the path, so only what the host would refuse is encoded.
-    target = http._target(req.full_url)._replace(path=quote(req.selector or "/", safe=http._SAFE_IN_PATH + "{}|^\\"))
+    target = http._target(req.full_url)._replace(path=http._as_sent(req.selector or "/"))
     timeout = timeout if isinstance(timeout, (int, float, type(None))) else socket.getdefaulttimeout() or http._TIMEOUT
-    return http._send(http.Request(method, req.full_url, list(headers.items()), body), target, millis(math.inf if timeout is None else timeout))
+    time = millis(math.inf if timeout is None else timeout)
+    return http._whole(http._send(method, req.full_url, target, list(headers.items()), body, _exchange.Timeouts(time, time)))
 
 
 def _body(data: Any) -> bytes:
@@ -94,18 +87,22 @@ def _body(data: Any) -> bytes:
         return b"".join(data or ())
 
 
+def response_head(status: int, headers: _exchange.Headers, *, is_chunked: bool) -> bytes:
+    """What `http.client` parses."""
+    lines = [f"{name}: {value}" for name, value in headers if name.lower() != "transfer-encoding"] + ["transfer-encoding: chunked"] * is_chunked
+    return "\r\n".join([f"HTTP/1.1 {status} {client.responses.get(status, '')}", *lines, "", ""]).encode("latin-1")
+
+
 class _Response(client.HTTPResponse):
     """The class of CPython reads the response from memory, so all its methods work. It can also seek, which programs rely on."""
 
     def __init__(self, req: Any, received: http.Response) -> None:
-        reason = client.responses.get(received.status, "")
-        headers = [f"{name}: {value}" for name, value in received.headers if name != "transfer-encoding"]
-        head = "\r\n".join([f"HTTP/1.1 {received.status} {reason}", *headers, "", ""]).encode("latin-1")
+        head = response_head(received.status, received.headers, is_chunked=False)
         connection: Any = SimpleNamespace(makefile=lambda _: io.BytesIO(head))
         super().__init__(connection, method=req.get_method().upper())
         self.begin()
         self._body = received.body
-        vars(self).update(url=req.full_url, msg=reason, fp=io.BufferedReader(io.BytesIO(self._body)))
+        vars(self).update(url=req.full_url, msg=self.reason, fp=io.BufferedReader(io.BytesIO(self._body)))
 
     def seekable(self) -> bool:
         return True
@@ -160,6 +157,5 @@ def _url_error(error: Error) -> URLError:
             return URLError(_ConnectTimeout(str(error)))
         return _ERRORS.get(cause.code, URLError)(error)
     if isinstance(cause, OSError):
-        # The worlds of projects lack `http-error-code`, so the failure of a body has only a text.
-        return _ReadTimeout(error) if "timeout" in str(cause).lower() else _Incomplete(error)
+        return _ReadTimeout(error) if _exchange.fault(error) is Fault.READ_TIMEOUT else _Incomplete(error)
     return _Invalid(error) if isinstance(error, InvalidError) else URLError(error)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import re
+import weakref
 from collections.abc import Iterable
 from typing import Any
 
@@ -68,18 +70,23 @@ class IncomingBody(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
+        data = self.receive(len(buffer))
+        buffer[: len(data)] = data
+        return len(data)
+
+    def receive(self, most: int) -> bytes:
+        """Waits only for the first byte. The result is empty at the end of the body."""
         if self._body is None:
             self._body = self._message.consume()
             self._stream = self._body.stream()
         data = b""
         try:
-            while not data and len(buffer):
-                data = self._stream.blocking_read(len(buffer))
+            while not data and most:
+                data = self._stream.blocking_read(most)
         except Err as failure:
             if (why := _cause(failure)) is not None:
                 raise OSError(f"the body of the {self._what} cannot be read: {why}") from None
-        buffer[: len(data)] = data
-        return len(data)
+        return data
 
     def close(self) -> None:
         if self._body is not None:
@@ -87,6 +94,26 @@ class IncomingBody(io.RawIOBase):
             drop(self._body)
             self._stream = self._body = None
         super().close()
+
+
+class _OpenReplies(weakref.WeakSet[object]):
+    """The responses that still have handles. One that is dropped in a cycle, as each of httpx is, waits for the garbage collector."""
+
+    _FEW = _most = 32
+
+    def make_room(self) -> None:
+        """The host limits the open requests of a guest."""
+        if len(self) >= self._most:
+            self.release_dropped()
+        self._most = min(self._most, 2 * len(self) + self._FEW)
+
+    def release_dropped(self) -> None:
+        if self:
+            gc.collect()
+            self._most = 2 * len(self) + self._FEW
+
+
+open_replies = _OpenReplies()
 
 
 def _cause(failure: Any) -> str | None:

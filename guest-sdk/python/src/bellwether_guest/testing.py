@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from . import _fill, _keys, _records, _settings, _stand_ins, _urllib, http
+from . import _clients, _fill, _keys, _records, _settings, _stand_ins, _urllib, http
 from ._arguments import Duration, millis, text
 from ._memory import store
 from ._rate_limiter import Rate, rate_numbers
@@ -61,8 +61,10 @@ def set_setting(name: str, value: str) -> None:
 
 
 def answer_requests(answer: Callable[[http.Request], http.Response] | None) -> None:
-    """Has a function answer the calls of `http.request` and of `urllib.request`. Without one, they go to the network."""
+    """Has a function answer the calls of the SDK's `http`, `urllib.request`, requests, urllib3 and httpx. Without one, they go to the network."""
     http._answer = answer
+    # Also without an answer, so that no pool gets a connection that a later answer cannot reach.
+    _clients.install()
     if answer is not None:
         _urllib.intercept()
 

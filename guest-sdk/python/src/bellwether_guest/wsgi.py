@@ -23,7 +23,7 @@ from urllib.parse import unquote_to_bytes
 from . import _warming
 from ._bindings import Err, Ok, drop
 from ._report import print_exception
-from ._wasi_http import IncomingBody, ReaderGone, fields, write
+from ._wasi_http import IncomingBody, ReaderGone, fields, open_replies, write
 from ._wasi_http import types as _http
 
 __all__ = ["handler"]
@@ -58,6 +58,8 @@ def handler(application: Application, *, on_start: Callable[[], object] | None =
                 response.close()
                 body.close()
                 drop(request)
+                # The host does not reuse an instance that has an open request.
+                open_replies.release_dropped()
                 sys.stdout.flush()
 
     return IncomingHandler

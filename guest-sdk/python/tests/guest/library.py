@@ -18,7 +18,7 @@ import uuid
 from urllib.error import HTTPError, URLError
 from urllib.request import Request, build_opener, urlopen
 
-from bellwether_guest import http as sdk_http
+from bellwether_guest import _exchange
 
 # A component creates these while it is built.
 DATA = bytes(range(256)) * 20
@@ -79,6 +79,7 @@ SAME = [
     "urlopen(URL.replace('http', 'unknown'))",
     "urlopen('/no/host')",
     "sent(SECURE, b'a')",
+    "sent(SECURE, opener=build_opener(urllib.request.HTTPSHandler).open)",
     "json.load(urlopen(through_proxy(REFUSING, URL)))['path']",
     *(f"sent({url}, opener=OPENER.open)" for url in ("URL", "SECURE")),
     *(f"sent({url} + '/status/302', opener=build_opener(urllib.request.HTTPCookieProcessor).open)" for url in ("URL", "SECURE")),
@@ -110,7 +111,7 @@ DIFFERENT = {
     "no `timeout`": {"timeouts_for_the_host(URL)": "[30000]"},
     "a failed request": {"is_url_error(URL + '/closed')": "True"},
     "a host without `--allow`": {"urlopen(DENIED)": "DeniedError"},
-    "`context=`, `HTTPSHandler`": {"importlib.import_module('ssl')": "ModuleNotFoundError", "urllib.request.HTTPSHandler": "AttributeError"},
+    "`context=`, `HTTPSHandler`": {"urlopen(SECURE, context=unverified()).status": "ValueError"},
     "a proxy for HTTPS": {"urlopen(through_proxy(SECURE, REFUSING))": "ValueError"},
     "`urllib.request` that only a function imports": {"imported_late().urlopen(SECURE).status": "URLError"},
 }
@@ -197,13 +198,18 @@ def with_default_timeout(seconds, url):
 
 def timeouts_for_the_host(url):
     """To wait for the timeout would take too long."""
-    given, convert = [], sdk_http._timeouts
-    sdk_http._timeouts = lambda time: given.append(time) or convert(time)
+    given, convert = [], _exchange._options
+    _exchange._options = lambda timeouts: given.append(timeouts.read) or convert(timeouts)
     try:
         urlopen(url).close()
     finally:
-        sdk_http._timeouts = convert
+        _exchange._options = convert
     return given
+
+
+def unverified():
+    # Not at the top, because a component of componentize-py alone has `ssl` only after the SDK.
+    return importlib.import_module("ssl")._create_unverified_context()
 
 
 def through_proxy(url, proxy):
