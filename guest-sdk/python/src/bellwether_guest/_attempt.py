@@ -16,6 +16,7 @@ from ._errors import DecodeError, EncodeError, Error, InvalidError
 from ._foreign import TYPESCRIPT
 from ._losses import DERIVED, UNDECLARED, Loss, losses
 from ._merge import text_of
+from ._models import is_model
 from ._reading import noting
 from ._stored_form import StoredForm
 from ._types import annotation, label, named_classes
@@ -106,7 +107,7 @@ class Attempt:
     def _is_harmless(self, loss: Loss) -> bool:
         if loss.given is loss.read:
             return loss in (UNDECLARED, DERIVED) or (loss.given in (deque, defaultdict) and loss not in self._losses_of_default)
-        if all(dataclasses.is_dataclass(kind) or issubclass(kind, enum.Enum) or hasattr(kind, "_fields") for kind in loss):
+        if all(dataclasses.is_dataclass(kind) or is_model(kind) or issubclass(kind, enum.Enum) or hasattr(kind, "_fields") for kind in loss):
             # A member of a union has become its sibling, or a class its base.
             return False
         return loss.given.__module__ == "builtins" or issubclass(loss.given, (int, float, str)) or not self._is_expected(loss)
@@ -133,5 +134,5 @@ class Attempt:
 
 def _fresh(default: object) -> object:
     """The function may change its argument, and then run again. Other objects are not copied, so that `is` recognizes a sentinel."""
-    is_mutable = isinstance(default, (MutableMapping, MutableSequence, MutableSet)) or dataclasses.is_dataclass(default)
+    is_mutable = isinstance(default, (MutableMapping, MutableSequence, MutableSet)) or dataclasses.is_dataclass(default) or is_model(type(default))
     return copy.deepcopy(default) if is_mutable else default

@@ -11,9 +11,12 @@ import sys
 import types
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from datetime import timezone
 from itertools import chain
 from operator import methodcaller
 from typing import Any, NamedTuple
+
+from . import _models
 
 # The tag of CBOR for an object: an array of the name of its class, and its parts.
 OBJECT_TAG = 27
@@ -44,6 +47,11 @@ def _flat(pairs: Iterable[tuple[Any, Any]]) -> list[Any]:
 
 def _paired(parts: list[Any]) -> dict[Any, Any]:
     return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+def _zone(at: Any) -> Any:
+    """pydantic parses an offset into a class of its own, which equals that of the standard library."""
+    return timezone(at.utcoffset()) if name_of(type(at.tzinfo)) == "pydantic_core._pydantic_core.TzInfo" else at.tzinfo
 
 
 def _split_response(response: Any) -> list[Any]:
@@ -94,11 +102,11 @@ _RECIPES: dict[str, _Recipe] = {
     "collections.deque": _Recipe(lambda items: [list(items), items.maxlen]),
     "datetime.date": _Recipe(lambda day: [day.year, day.month, day.day]),
     "datetime.datetime": _Recipe(
-        lambda at: [at.year, at.month, at.day, at.hour, at.minute, at.second, at.microsecond, at.tzinfo, at.fold],
+        lambda at: [at.year, at.month, at.day, at.hour, at.minute, at.second, at.microsecond, _zone(at), at.fold],
         lambda kind, parts: kind(*parts[:-1], fold=parts[-1]),
     ),
     "datetime.time": _Recipe(
-        lambda at: [at.hour, at.minute, at.second, at.microsecond, at.tzinfo, at.fold], lambda kind, parts: kind(*parts[:-1], fold=parts[-1])
+        lambda at: [at.hour, at.minute, at.second, at.microsecond, _zone(at), at.fold], lambda kind, parts: kind(*parts[:-1], fold=parts[-1])
     ),
     "datetime.timedelta": _Recipe(lambda time: [time.days, time.seconds, time.microseconds]),
     "datetime.timezone": _Recipe(lambda zone: zone.__getinitargs__()),
@@ -128,6 +136,10 @@ def split(value: Any) -> list[Any] | None:
         return list(recipe.split(value))
     if issubclass(kind, enum.Enum):
         return [value.value if isinstance(value, enum.Flag) else value.name]
+    if _models.is_model(kind):
+        return _models.split(value)
+    if _models.is_wrapper(kind):
+        return [_models.unwrap(value)]
     if base := _known_base(kind):
         return [list(_RECIPES[name_of(base)].split(value)), attributes(value)]
     return [attributes(value)] if dataclasses.is_dataclass(kind) else None
@@ -166,14 +178,18 @@ def hidden_attributes(record: Any) -> dict[str, Any]:
 
 def can_build(kind: type) -> bool:
     is_record = dataclasses.is_dataclass(kind) and _known_base(kind) is None
-    return name_of(kind) in _RECIPES or is_record or _is_found_by_name(kind)
+    return name_of(kind) in _RECIPES or is_record or _is_found_by_name(kind) or _models.is_model(kind) or _models.is_wrapper(kind)
 
 
 def build(name: str, parts: list[Any], named: Mapping[str, type]) -> Any:
     """The opposite of `split`. An entry must not choose code to run, so nothing else is imported, and dataclasses have to be in `named`."""
     if recipe := _RECIPES.get(name):
         return recipe.build(_imported_class(name), parts)
-    kind: Any = named.get(name) or _loaded_class(name)
+    kind: Any = named.get(name) or _models.find(name, named, name_of) or _loaded_class(name)
+    if _models.is_model(kind):
+        return _models.build(kind, parts)
+    if _models.is_wrapper(kind):
+        return kind(*parts)
     if issubclass(kind, enum.Enum):
         return kind(parts[0]) if issubclass(kind, enum.Flag) else kind[parts[0]]
     if issubclass(kind, tuple):

@@ -15,10 +15,11 @@ from collections import Counter, OrderedDict, abc, defaultdict, deque
 from contextlib import suppress
 from typing import Any, Final
 
-from . import _reading
+from . import _model_readers, _reading
 from ._classes import CACHED_TYPES, FACTORIES, PLAIN, SCALARS, field_names, has_own_factory, is_same
 from ._errors import InvalidError
 from ._foreign import restore, unquote
+from ._models import is_model
 from ._types import LISTS, MAPS, SETS, field_types, is_record, item_type, read_fields, substitute, tuple_types
 
 _Function = abc.Callable[[Any], Any]
@@ -126,6 +127,10 @@ def _class(kind: type, arguments: tuple[Any, ...], source: Source) -> _Function:
         return lambda value: kind(value)
     if is_record(kind):
         return _record(kind, arguments, source)
+    if is_model(kind):
+        return _model(kind, source)
+    if _model_readers.is_own_type(kind):
+        return _model_readers.own_type(kind[arguments] if arguments else kind)  # type: ignore[index]
     if issubclass(kind, tuple):
         return _tuple(kind, arguments, source)
     if kind in MAPS:
@@ -140,6 +145,15 @@ def _class(kind: type, arguments: tuple[Any, ...], source: Source) -> _Function:
         collect = _collection(kind, arguments)
         return lambda value: value if type(value) is kind else _expect(collect(value), kind)
     return lambda value: value if type(value) is kind else _expect(restore(value, kind), kind)
+
+
+def _model(kind: type, source: Source) -> _Function:
+    def converter(wanted: Any) -> _Function:
+        return _converter(wanted, source)[0]
+
+    if source is Source.EXACT:
+        return _deferred(lambda: _model_readers.from_input(kind, converter))
+    return _deferred(lambda: _model_readers.model(kind, converter, takes_input=source is Source.PLAIN))
 
 
 def _expect(value: Any, *kinds: type) -> Any:
@@ -244,7 +258,7 @@ def _collection(kind: Any, arguments: tuple[Any, ...]) -> _Function:
 
 def _union(members: tuple[Any, ...], source: Source) -> _Function:
     functions = [_converter(member, source)[0] for member in members]
-    records = [kind if is_record(kind := typing.get_origin(member) or member) else None for member in members]
+    records = [kind if is_record(kind := typing.get_origin(member) or member) or is_model(kind) else None for member in members]
     has_records, is_exact = any(records), source is Source.EXACT
     # A list of numbers stays one under `bytes | list[int]`.
     is_ambiguous = source is Source.PLAIN and sum(member is not type(None) for member in members) > 1
@@ -265,7 +279,7 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
             # A record ignores unknown fields, so one with fewer fields would take the value of a later member.
             ordered, others = [], list[_Function]()
             for record, function in zip(records, functions):
-                (ordered if record and value.keys() == field_types(record).keys() else others).append(function)
+                (ordered if record and _has_keys(record, value) else others).append(function)
             ordered += others
         problems = []
         for function in ordered:
@@ -276,6 +290,10 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
         raise TypeError("; ".join(problems))
 
     return convert_union
+
+
+def _has_keys(record: Any, value: dict[Any, Any]) -> bool:
+    return _model_readers.fits(record, value) if is_model(record) else value.keys() == field_types(record).keys()
 
 
 def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Function:
@@ -334,6 +352,8 @@ def _typed_dict_builder(record: Any) -> _Function:
 
 
 def _dataclass_builder(record: Any, is_exact: bool) -> _Function:
+    if not is_exact and _model_readers.is_validated_dataclass(record):
+        return _model_readers.dataclass(record)
     names = dict.fromkeys(field_names(record)).keys()
     without_init = [field.name for field in dataclasses.fields(record) if not field.init]
     may_restore = hasattr(record, "__post_init__") and not is_exact

@@ -19,6 +19,7 @@ import cbor2
 
 from ._classes import CACHED_TYPES, MAX_DEPTH, OBJECT_TAG, name_of
 from ._items import ARRAY, BYTES, MAP, NEGATIVE, SET_TAG, TAG, TEXT, UNSIGNED, head
+from ._models import is_model
 
 _TEXT_HEADS = [head(TEXT, size) for size in range(256)]
 _SMALL_INTEGERS = [head(UNSIGNED, number) for number in range(256)]
@@ -192,7 +193,7 @@ def _writer(kind: type) -> _Writer:
         if issubclass(kind, base) and kind is not cbor2.CBORSimpleValue:
             return writer
     may_have_form = any(str(base.__module__).partition(".")[0] in _LIBRARY_MODULES for base in kind.__mro__[:-1])
-    if not may_have_form and (dataclasses.is_dataclass(kind) or issubclass(kind, enum.Enum)):
+    if not may_have_form and (dataclasses.is_dataclass(kind) or issubclass(kind, enum.Enum) or is_model(kind)):
         return _Encoder.write_simplified
     method = getattr(cbor2.CBOREncoder, _LIBRARY_METHODS.get(name_of(kind), "encode"))
     return lambda encoder, value: method(encoder.library, value)

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from . import _models
 from ._classes import SCALARS, attributes, hidden_attributes, is_same
 from ._converters import Source, convert
 from ._reading import Reading
@@ -55,6 +56,8 @@ def _pair_parts(value: Any, read: Any, found: set[Loss], reading: Reading) -> It
             found.add(DERIVED if hasattr(kind, "__post_init__") else UNDECLARED)
         given, taken = (reading.as_read(it) if reading.record_of(it) else attributes(it) for it in (value, read))
         return [_pair_field(given[name], taken.get(name), field_types(read.__class__)[name]) for name in names if name in given]
+    if _models.is_model(kind):
+        return _pair_models(value, read, found)
     if not dataclasses.is_dataclass(read):
         value, read = reading.as_read(value), reading.as_read(read)
     setting = {deque: "maxlen", defaultdict: "default_factory"}.get(kind)
@@ -69,6 +72,17 @@ def _pair_parts(value: Any, read: Any, found: set[Loss], reading: Reading) -> It
     if kind is type(read) and not is_same(value, read):
         found.add(Loss(kind, kind))
     return ()
+
+
+def _pair_models(value: Any, read: Any, found: set[Loss]) -> Iterable[tuple[Any, Any]]:
+    """Which fields a model was given is no loss, as with `set`."""
+    kind: Any = type(value)
+    if kind is not read.__class__:
+        return ()
+    if not is_same(_models.hidden(value), _models.hidden(read)):
+        found.add(DERIVED if value.__pydantic_private__ else UNDECLARED)
+    fields = [_pair_field(vars(value).get(name), vars(read).get(name), declared) for name, declared in field_types(kind).items()]
+    return [*fields, (value.__pydantic_extra__ or {}, read.__pydantic_extra__ or {})]
 
 
 def _pair_field(value: Any, read: Any, declared: Any) -> tuple[Any, Any]:

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from ._converters import Source, convert
 from ._items import TEXT, Array, Container, Map, Member, array_of, major_of, map_of
+from ._models import is_model
 from ._types import read_fields
 from ._values import decode
 
@@ -31,7 +32,8 @@ def merge(stored: bytes, read: bytes, result: bytes, lost: list[Path], path: Pat
         for key, item in new.items():
             fields[key] = merge(kept[key], old[key], item, lost, (*path, key if read.record else "*")) if key in kept and key in old else item
         # A reader sees the order of a dictionary.
-        if not dataclasses.is_dataclass(result.source) and [key for key in fields if key in new] != list(new):
+        is_object = dataclasses.is_dataclass(result.source) or is_model(type(result.source))
+        if not is_object and [key for key in fields if key in new] != list(new):
             fields = new | fields
         return map_of(fields, stored.prefix if read.prefix == result.prefix else result.prefix)
     if isinstance(stored, Array) and isinstance(read, Array) and isinstance(result, Array) and len(stored.parts) == len(read.parts):

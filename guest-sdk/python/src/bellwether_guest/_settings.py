@@ -41,7 +41,8 @@ def setting(name: str, default: object = MISSING) -> object:
     if name in os.environ:
         return os.environ[name]
     if default is MISSING:
-        raise InvalidError(f"the setting {name} is missing: give it with `--config-value {name}=…` or `--env {name}=…`")
+        remedy = f"add it to `config` in this guest's table of the host's configuration. `--config-value {name}=…` and `--env {name}=…`"
+        raise InvalidError(f"the setting {name} is missing: {remedy} give it to every guest of the process")
     return default
 
 

@@ -13,6 +13,7 @@ from datetime import date, datetime, time, timedelta, timezone
 from operator import is_
 from typing import Any
 
+from . import _models
 from ._classes import CACHED_TYPES, MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, can_build, field_names, hidden_attributes, is_same, name_of
 from ._converters import Source, convert_key
 from ._encoder import SCALAR_ENCODERS, encode_text
@@ -118,6 +119,8 @@ class _Encoder:
             self._altered += 1
             # Such a container is not merged, so it counts as changed if it hides a default.
             return _UNLIKE_ANY if reading and not _is_as_read(parts, reading) else encode_exact(parts)[len(EXACT) :]
+        if _models.is_model(kind):
+            return self._model(value, parts, like, depth + 1, is_own, is_typed)
         if parts is not value and not _has_parts(value, parts):
             self._altered += 1
         item: Container
@@ -184,6 +187,17 @@ class _Encoder:
         item.source, item.record = value, kind
         return item
 
+    def _model(self, value: Any, parts: Any, like: bytes, depth: int, is_own: bool, is_typed: bool) -> bytes:
+        kind: type = type(value)
+        self._altered += 1
+        if _models.is_root(kind):
+            return self.item(value.root if parts is value else parts["root"], like, depth, is_own, is_typed)
+        likes = like.parts if isinstance(like, Map) else {}
+        fields = _models.entries(value, is_stored=lambda key: encode_text(key) in likes) if parts is value else parts
+        item = map_of(self._entries(fields, kind, {key: encode(key) for key in fields}, like, depth, is_own, is_typed))
+        item.source, item.record = value, kind
+        return item
+
     def _entries(
         self, entries: Any, dataclass: type | None, keys: dict[Any, bytes], like: bytes, depth: int, is_own: bool, is_typed: bool
     ) -> dict[bytes, bytes]:
@@ -220,7 +234,7 @@ def _field_keys(kind: type) -> dict[str, bytes] | None:
 
 def _has_one_form(kind: type) -> bool:
     """Whether the class is written in the same way in the place of any stored item."""
-    return _field_keys(kind) is not None or kind in SCALARS or kind in (list, tuple, dict) or issubclass(kind, enum.Enum)
+    return _field_keys(kind) is not None or kind in SCALARS or kind in (list, tuple, dict) or issubclass(kind, enum.Enum) or _models.is_model(kind)
 
 
 def _has_fields(record: Any, fields: dict[str, Any]) -> bool:

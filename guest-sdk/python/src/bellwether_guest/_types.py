@@ -10,8 +10,9 @@ import typing
 from collections import abc
 from typing import Any, Final
 
-from ._classes import name_of
+from ._classes import CACHED_TYPES, name_of
 from ._errors import InvalidError
+from ._models import fields_of, is_model
 
 MAPS = (dict, abc.Mapping, abc.MutableMapping)
 LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
@@ -66,17 +67,29 @@ def choices(wanted: Any) -> list[Any]:
     return next((choices(getattr(origin, name)) for name in ("__supertype__", "__value__") if hasattr(origin, name)), [])
 
 
-def named_classes(wanted: Any) -> dict[str, type]:
+def named_classes(wanted: Any) -> abc.Mapping[str, type]:
     """The classes that a type names, at any depth."""
+    try:
+        hash(wanted)
+    except TypeError:
+        return _named_classes.__wrapped__(wanted)
+    return _named_classes(wanted)
+
+
+@functools.lru_cache(CACHED_TYPES)
+def _named_classes(wanted: Any) -> dict[str, type]:
     found: dict[str, type] = {}
-    seen = [wanted]
+    # By their ids, because a large model names thousands of types, and not all have a hash.
+    seen, ids = [wanted], {id(wanted)}
     for current in seen:
         inner = list(typing.get_args(current))
         for choice in choices(current):
             kind = typing.get_origin(choice) or choice
             found[name_of(kind)] = kind
-            inner += [*typing.get_args(choice), *(field_types(kind).values() if is_record(kind) or hasattr(kind, "_fields") else ())]
-        seen.extend(item for item in inner if item not in seen)
+            has_fields = is_record(kind) or hasattr(kind, "_fields") or is_model(kind)
+            inner += [*typing.get_args(choice), *(field_types(kind).values() if has_fields else ())]
+        seen += {id(item): item for item in inner if id(item) not in ids}.values()
+        ids.update(map(id, inner))
     return found
 
 
@@ -91,6 +104,8 @@ def label(thing: Any) -> str:
 
 @functools.cache
 def field_types(record: type) -> dict[str, Any]:
+    if is_model(record):
+        return {name: field.annotation for name, field in fields_of(record).items()}
     try:
         return typing.get_type_hints(record, localns={record.__name__: record})
     except NameError as why:

@@ -16,6 +16,7 @@ from typing import Any, Final, NoReturn
 
 import cbor2
 
+from . import _models
 from ._classes import (
     MAX_DEPTH,
     OBJECT_TAG,
@@ -35,6 +36,7 @@ from ._decoder import loads
 from ._encoder import dumps
 from ._errors import DecodeError, EncodeError, InvalidError
 from ._foreign import TYPESCRIPT, load_typescript
+from ._models import Unset
 from ._types import label, named_classes
 
 # The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
@@ -72,10 +74,18 @@ DELETE: Final = Marker.DELETE
 """The function of `Cache.update` returns it to delete the entry."""
 
 
-def encode(value: object, *, canonical: bool = False, met: Counter[type] | None = None, classes: set[type] | None = None) -> bytes:
-    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses and enums.
+def encode(
+    value: object,
+    *,
+    canonical: bool = False,
+    met: Counter[type] | None = None,
+    classes: set[type] | None = None,
+    models: list[object] | None = None,
+    unset: Unset = Unset.UNLESS_NONE,
+) -> bytes:
+    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses, models and enums.
 
-    `classes` collects the classes of the parts that are no scalars.
+    `classes` collects the classes of the parts that are no scalars, and `models` the models of pydantic, each before those within it.
     """
 
     def simplify(other: Any) -> object:
@@ -87,7 +97,12 @@ def encode(value: object, *, canonical: bool = False, met: Counter[type] | None 
             return fields | hidden_attributes(other) if canonical else fields
         if isinstance(other, enum.Enum) and not isinstance(other, (Missing, Marker)):
             return other.value
-        _refuse(other)
+        if _models.is_model(kind):
+            if models is not None:
+                models.append(other)
+            hidden = _models.hidden(other) if canonical else {}
+            return other.root if _models.is_root(kind) and not hidden else _models.entries(other, Unset.ALL if canonical else unset) | hidden
+        return _models.unwrap(other) if _models.is_wrapper(kind) else _refuse(other)
 
     try:
         return dumps(value, simplify, canonical=canonical, restart=None if met is None else met.clear, classes=classes)
@@ -102,13 +117,37 @@ def encode_content(content: object) -> bytes | None:
 
 def encode_given(value: object, *, plain: bool = False) -> bytes:
     """For `set`, which does not know the type of the readers: the plain form if there is one."""
+    models: list[object] = []
     try:
-        return encode(value)
+        data = encode(value, models=models)
     except EncodeError as error:
         exact = encode_exact(value)
         if plain:
             raise EncodeError(f"{error}. The value has no plain form: convert it, or open the cache without `plain=True`") from error
         return exact
+    # A model can have what its own class would refuse or change, as those of openai have after an unusual response.
+    if models and not plain and not _come_back(models, encode) and _come_back(models, encode_exact):
+        with suppress(EncodeError):
+            return encode_exact(value)
+    return data
+
+
+def _come_back(models: list[object], write: Callable[[object], bytes]) -> bool:
+    """Whether the class of each model reads the data that it had."""
+    covered: set[int] = set()
+    for model in models:
+        if id(model) not in covered:
+            inner: list[object] = []
+            given = encode(model, models=inner)
+            covered.update(map(id, inner))
+            try:
+                read = encode(decode(given if write is encode else write(model), type(model)))
+            except (DecodeError, EncodeError, InvalidError):
+                return False
+            # The members of a set can have another order.
+            if read != given and loads(read) != loads(given):
+                return False
+    return True
 
 
 def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool]) -> tuple[bytes, Any] | None:
@@ -132,16 +171,21 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
         return (wanted is Any and is_plain(value)) or is_same(read, value) or is_same(read, convert_once())
 
     plain: bytes | None = None
+    models: list[object] = []
     with suppress(EncodeError):
-        plain = encode(value)
+        plain = encode(value, models=models)
         if found := read_back([plain], wanted, is_right):
+            return found
+        # A model tells a default from a field that it was given.
+        if models and (given := encode(value, unset=Unset.NONE)) != plain and (found := read_back([given], wanted, is_right)):
             return found
     expected = convert_once()
     exact = encode_exact(expected)
     try:
         read = decode(exact, wanted)
     except DecodeError as error:
-        if isinstance(error.__cause__, UnnamedClass) and plain is not None:
+        # Released programs get a model that cannot be stored, with a warning.
+        if isinstance(error.__cause__, UnnamedClass) and plain is not None and not models:
             raise InvalidError(f"the computed value cannot be stored: {error.__cause__}") from None
         raise
     if not is_same(read, expected):
