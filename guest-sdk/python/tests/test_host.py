@@ -300,7 +300,7 @@ def test_overlapping_batches_compute_each_key_once(component, redis):
 def serving(component, redis, *options, reuse=1000):
     port = free_port()
 
-    def send(method, target, headers=(), body=None):
+    def send(method, target, headers=(), body=None, most=None):
         connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
         connection.putrequest(method, target)
         for header in [*headers, *([("Transfer-Encoding", "chunked")] if body else [])]:
@@ -308,7 +308,7 @@ def serving(component, redis, *options, reuse=1000):
         connection.endheaders(body, encode_chunked=bool(body))
         try:
             response = connection.getresponse()
-            return response, response.read()
+            return response, response.read(most)
         finally:
             connection.close()
 
@@ -361,6 +361,18 @@ def test_wsgi_reports_exceptions_and_its_instance_is_used_again(request_to):
         counts.append(int(request_to("GET", "/")[0].headers["x-requests"]))
     # A request can arrive before the last instance is idle again, and then starts another one.
     assert max(counts) >= 15
+
+
+def test_wsgi_closes_the_response_of_a_client_that_has_left(new_component, redis, capfd):
+    with serving(new_component, redis, "--disconnect-grace", "2m") as send:
+        assert send("GET", "/endless", most=6)[1] == b"event\n"
+        wait_until(lambda: redis.ask("KEYS", "cache:cases:closed"))
+    assert "Traceback" not in "".join(capfd.readouterr())
+
+
+def test_wsgi_instance_is_used_again_after_a_response_that_was_dropped_in_a_cycle(new_component, redis, addresses):
+    with serving(new_component, redis, "--allow", addresses["URL"].partition("//")[2]) as send:
+        wait_until(lambda: int(send("GET", f"/dropped?{addresses['URL']}/stalled")[0].headers["x-requests"]) > 1)
 
 
 @pytest.fixture

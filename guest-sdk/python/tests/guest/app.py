@@ -16,7 +16,7 @@ from cases import CASES, broken, cache, fails, never, stale
 from update_cases import UPDATE_CASES, limiter
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
-from bellwether_guest import Cache, CorruptError, InvalidError, UnavailableError, exports, lock, setting, wsgi
+from bellwether_guest import Cache, CorruptError, InvalidError, UnavailableError, exports, http, lock, setting, wsgi
 
 os.environ.setdefault("CURRENCY", "EUR")
 os.environ.setdefault("REGION", "north")
@@ -191,6 +191,19 @@ def application(environ, start_response):
     if path == "/library":
         start_response("200 OK", [("X-Requests", str(requests))])
         yield json.dumps(library.evaluate(*json.load(environ["wsgi.input"]))).encode()
+        return
+    if path == "/endless":
+        start_response("200 OK", [])
+        try:
+            while True:
+                yield b"event\n"
+                time.sleep(0.01)
+        finally:
+            cache.increment("closed")
+    if path == "/dropped":
+        cycle = [http.stream("GET", environ["QUERY_STRING"])]
+        cycle.append(cycle)
+        start_response("200 OK", [("X-Requests", str(requests))])
         return
     if path == "/after":
         start_response("200 OK", [])(cache.get("after", "").encode())

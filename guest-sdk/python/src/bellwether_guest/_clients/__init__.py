@@ -27,7 +27,7 @@ def install() -> None:
 class _Finder:
     def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
         for finder in sys.meta_path[sys.meta_path.index(self) + 1 :] if name in _ADAPTERS else ():
-            if spec := finder.find_spec(name, path, target):
+            if spec := hasattr(finder, "find_spec") and finder.find_spec(name, path, target):
                 spec.loader = spec.loader and _Loader(spec.loader)  # type: ignore[assignment]
                 return spec
         return None

@@ -27,6 +27,9 @@ _PORTS = {"http": 80, "https": 443}
 
 
 def adapt(httpcore: Any) -> None:
+    # Versions before 0.17.3 have other pools, and keep their sockets.
+    if not hasattr(httpcore, "SyncBackend"):
+        return
     by_socket = httpcore.ConnectionPool.handle_request
 
     @functools.wraps(by_socket)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import io
 import os
+import socket
 from collections.abc import Callable, Iterator
 from http import client
 from typing import Any
@@ -79,7 +80,7 @@ class _Connection(_Base):  # type: ignore[misc]
             raise self._urllib3.exceptions.UnrewindableBodyError("a part of the body is used up, so it cannot be sent again: give bytes or a file")
         if self.sock is not None:
             self.sock.close()
-        self.sock = socket = _Socket(self.timeout)
+        self.sock = _Socket(self.timeout)
         # urllib3 would blame the proxy that a test passes by for each failure.
         self._has_connected_to_proxy = True
         is_streamed = not (body is None or isinstance(body, (bytes, str)))
@@ -87,14 +88,15 @@ class _Connection(_Base):  # type: ignore[misc]
         write(method, url, iter(()) if is_streamed and not _exchange.is_buffer(body) else body, headers)
         whole_url = f"{'https' if self._is_secure else 'http'}://{authority}{url}" if url.startswith("/") else url
         content = _exchange.chunks(body) if is_streamed else body.encode() if isinstance(body, str) else body or b""
-        socket.send_request = functools.partial(self._send, method, whole_url, content)
+        self.sock.send_request = functools.partial(self._send, method, whole_url, content)
 
     def _obstacle_in_socket(self) -> str | None:
         if (getattr(self, "proxy", None) or self._tunnel_host) and not routing.is_answered():
             return routing.PROXY
         # Guards against requests to private addresses replace these functions.
-        functions = (type(self)._new_conn, self._urllib3.util.connection.create_connection)
-        has_own_socket = not routing.is_answered() and any(not str(getattr(it, "__module__", "")).startswith("urllib3.") for it in functions)
+        functions = (type(self)._new_conn, self._urllib3.util.connection.create_connection, socket.getaddrinfo)
+        modules = {str(getattr(function, "__module__", "")).partition(".")[0] for function in functions}
+        has_own_socket = not routing.is_answered() and not modules <= {"urllib3", "socket"}
         has_other_name = getattr(self, "server_hostname", None) not in (None, self.host)
         return routing.SOCKET if has_own_socket or has_other_name or self.source_address else None
 
@@ -142,8 +144,8 @@ class _Connection(_Base):  # type: ignore[misc]
             return exceptions.ConnectTimeoutError(self, str(error))
         return exceptions.SSLError(error) if fault is Fault.TLS else _broken(error)
 
-    def response_class(self, socket: Any, *more: Any, **options: Any) -> Any:
-        return (_Response if isinstance(socket, _Socket) else super().response_class)(socket, *more, **options)
+    def response_class(self, sock: Any, *more: Any, **options: Any) -> Any:
+        return (_Response if isinstance(sock, _Socket) else super().response_class)(sock, *more, **options)
 
 
 class _Response(client.HTTPResponse):
