@@ -1,6 +1,7 @@
 """Uses of the clients for Python that the table of all languages lacks. `test_calls.py` evaluates them under CPython and in a component."""
 
 import asyncio  # noqa: F401 - it imports `ssl` if it can
+import gc
 import http.client
 import io
 import itertools
@@ -9,7 +10,9 @@ import socket
 import ssl
 import time
 import urllib.request
+import weakref
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 import certifi
@@ -21,6 +24,7 @@ import requests
 import urllib3
 from requests.adapters import HTTPAdapter
 
+from bellwether_guest import Error
 from bellwether_guest import http as sdk  # noqa: F401
 
 # A component creates these while it is built.
@@ -117,6 +121,19 @@ def with_guarded_sockets(url: str) -> object:
         return requests.get(url).status_code
     finally:
         urllib3.util.connection.create_connection = connect
+
+
+def frees_its_body(send: Callable[[Any], object]) -> bool:
+    """At once, because a few large bodies would fill the memory before the next collection."""
+    gc.disable()
+    try:
+        kept = weakref.ref(body := io.BytesIO(DATA * 120))
+        with suppress(Error, requests.ConnectionError):
+            send(body)
+        del body
+        return kept() is None
+    finally:
+        gc.enable()
 
 
 def is_quick(function: Callable[[], object], seconds: float) -> bool:

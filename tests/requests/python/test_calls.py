@@ -134,6 +134,11 @@ ONLY_IN_A_COMPONENT = {
     "httpx.get(SECURE + '/status/200', verify=CONTEXT).status_code": "200",
     "with_tls_on_a_socket(PLAIN)": "SSLError: a component has no TLS on sockets",
     "pymysql.connect(defer_connect=True).ssl": "False",
+    **{
+        f"frees_its_body(lambda body: sdk.request('POST', {url}, body=body))": "True"
+        for url in ("PLAIN + '/bytes/1'", "PLAIN + '/early'", "PLAIN + '/cut'", "CLOSED", "DENIED")
+    },
+    "frees_its_body(lambda body: requests.post(PLAIN + '/bytes/1', data=body))": "True",
     # More than a guest may have open, and too large for the host to finish them.
     "{requests.get(PLAIN + '/events', stream=True).status_code for _ in range(600)}, requests.get(PLAIN + '/unfinished').text": "200.*'0 open",
     "{CLIENT.send(CLIENT.build_request('GET', PLAIN + '/events'), stream=True).status_code for _ in range(600)}": "^.200.$",

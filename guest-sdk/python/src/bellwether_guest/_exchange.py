@@ -129,7 +129,8 @@ class Body(io.RawIOBase):
     def __init__(self, read: Callable[[int], bytes], release: Callable[[], object], authority: str) -> None:
         self._read = read
         self._authority = authority
-        self._failure: OSError | None = None
+        # Not the exception, whose traceback would keep this object and its readers in a cycle.
+        self._failure: str | None = None
         # This also keeps the handles from the garbage collector, which could drop a parent before its child.
         self._release = weakref.finalize(self, release)
 
@@ -142,12 +143,13 @@ class Body(io.RawIOBase):
             try:
                 data = self._read(len(buffer))
             except OSError as why:
-                self._failure = why
+                self._failure = str(why)
             if not data:
                 self._end()
         # Also in later reads, which must not look like the end of a complete body.
         if self._failure is not None:
-            raise error(self._failure, self._authority) from self._failure
+            cause = OSError(self._failure)
+            raise error(cause, self._authority) from cause
         buffer[: len(data)] = data
         return len(data)
 

@@ -118,6 +118,8 @@ open_replies = _OpenReplies()
 
 def _cause(failure: Any) -> str | None:
     """The text of a stream's error. There is none if the stream has only ended."""
+    # The bindings keep the exception in a variable of their frame. That cycle would hold all callers, with their bodies, until a collection.
+    failure.with_traceback(None)
     if (cause := getattr(failure.value, "value", None)) is None:
         return None
     with cause:
