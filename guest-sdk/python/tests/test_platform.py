@@ -28,6 +28,13 @@ def test_request_goes_to_the_network(upstream):
             http.request("POST", url, timeout=timeout)
 
 
+def test_request_has_a_user_agent(addresses):
+    def agents(**options):
+        return [value for name, value in http.request("GET", addresses["URL"], **options).json()["headers"] if name == "user-agent"]
+
+    assert agents() + agents(headers={"User-Agent": "own"}) == ["bellwether", "own"]
+
+
 def test_request_goes_by_https(secure_upstream):
     assert http.request("POST", f"https://{secure_upstream}/ok", body=b"sent").body == b"sent"
 

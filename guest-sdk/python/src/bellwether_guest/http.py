@@ -129,6 +129,9 @@ def _start(method: str, url: str, headers: Any, body: Any, json: object, timeout
             raise InvalidError("a request has one body: give either `body` or `json`")
         content = _json.dumps(json, allow_nan=False).encode()
         pairs += [("content-type", "application/json")] if _header(pairs, "content-type") is None else []
+    # Some APIs refuse a request without it. A test sees only the headers that it has given.
+    if _answer is None and _header(pairs, "user-agent") is None:
+        pairs.append(("user-agent", "bellwether"))
     method = text(method, "method").upper()
     if isinstance(content, bytes):
         pairs = [pair for pair in pairs if pair[0] != "content-length"]
