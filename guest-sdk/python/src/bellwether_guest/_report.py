@@ -12,8 +12,8 @@ from contextlib import suppress
 
 from ._errors import Error
 
-# Where componentize-py mounts the project.
-PROJECT = "/0"
+# componentize-py mounts the folders of its path as /0, /1 and so on: the project, the entry, and then the packages.
+PROJECT, PACKAGES = "/0", "/2"
 
 # The most that a brief report has.
 _BRIEF_BYTES, _BRIEF_FRAMES = 4096, 32

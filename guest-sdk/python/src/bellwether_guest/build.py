@@ -7,8 +7,6 @@ the files that the component may read or import later, and `_snapshot` unpacks t
 from __future__ import annotations
 
 import argparse
-import ast
-import csv
 import os
 import pickle
 import re
@@ -16,22 +14,23 @@ import shutil
 import signal
 import sys
 import sysconfig
-from collections.abc import Iterable
-from importlib import metadata
 from pathlib import Path
 
+from ._extensions import Extensions
+from ._git import read_lines
+from ._imports import all_imports, required_imports
+from ._lacks import Lack
+from ._packages import Package, Site
 from ._project import project_files
-from ._report import PROJECT
-from ._snapshot.files import pack
+from ._report import PACKAGES, PROJECT
+from ._snapshot.files import Packed, pack
 from ._wit import Tool, write_bindings
 
 __all__: list[str] = []
 
 _BUILD = Path("build")
 _WARM_UP_FAILURE = "build/entry/warm-up-failure.txt"
-
-# componentize-py mounts the folders of its path as /0, /1 and so on: the project, the entry, and then the packages.
-_PACKAGES = "/2"
+_LACK = "build/entry/lack.txt"
 
 # No module of the SDK can be the entry: the first import would compile much of the standard library before the cache is set.
 _ENTRY = f"""import sys
@@ -40,8 +39,13 @@ import warnings
 # The comments of a WIT become docstrings of the bindings, with their backslashes.
 warnings.filterwarnings("ignore", category=SyntaxWarning, module=".*wit_world")
 from bellwether_guest._snapshot import load_app
-sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt", {{!a}}, "{PROJECT}/{_WARM_UP_FAILURE}")
+sys.modules[__name__] = load_app(
+    "{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt", {{!a}}, "{PROJECT}/{_WARM_UP_FAILURE}", "{PROJECT}/{_LACK}"
+)
 """
+
+# The packages through which requests, httpx and those that depend on them send.
+_TRANSPORTS = ("urllib3", "httpcore", "httpcore2")
 
 # A quarter of the memory that a guest has by default.
 _MAX_PROJECT_BYTES = 64 << 20
@@ -56,61 +60,27 @@ _C_FUNCTIONS = """
 """
 
 
-def _imports(files: Iterable[Path]) -> set[str]:
-    """The modules that these files import, also within functions. `from a import b` counts as `a.b`."""
-    names = {"bellwether_guest"}
-    for file in files:
-        try:
-            nodes = ast.walk(ast.parse(file.read_bytes() if file.suffix == ".py" else b""))
-        except (SyntaxError, ValueError):
-            # The component's Python can be newer than this one. It reports the error if there is one.
-            continue
-        for node in nodes:
-            if isinstance(node, ast.Import):
-                names.update(alias.name for alias in node.names)
-            elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
-                names.update(f"{node.module}.{alias.name}" for alias in node.names)
-    return names
+def _sends(imports: set[str], packages: list[Package]) -> bool:
+    has_client = any(f"{name}.".startswith(("urllib.request.", "bellwether_guest.http.")) for name in imports)
+    return has_client or any(package.name in _TRANSPORTS for package in packages)
 
 
-def _sends(imports: set[str]) -> bool:
-    return any(f"{name}.".startswith(("urllib.request.", "bellwether_guest.http.")) for name in imports)
-
-
-def _package_files(site: Path, imports: set[str]) -> list[Path]:
-    """The files of the installed packages that have these modules, and of their dependencies. Tools stay out that way."""
-
-    def normalized(requirement: str) -> str:
-        return re.sub(r"[-_.]+", "-", re.split(r"[^\w.-]", requirement)[0]).lower()
-
-    imports = {name.partition(".")[0] for name in imports}
-    # A component has no time zones of a system.
-    imports |= {"tzdata"} if "zoneinfo" in imports else set()
-    installed = {normalized(package.name): package for package in metadata.distributions(path=[str(site)])}
-    files = {name: [row[0] for row in csv.reader((package.read_text("RECORD") or "").splitlines()) if row] for name, package in installed.items()}
-    needed = [name for name in installed if any(re.split(r"[/.]", file)[0] in imports for file in files[name])]
-    for name in needed:
-        required = {normalized(line) for line in installed[name].requires or () if not re.search(r"\bextra\s*==", line)}
-        needed.extend(sorted(required & installed.keys() - set(needed)))
-    useless = (".pyc", ".pyi", ".so", ".pyd", "/RECORD", "/direct_url.json")
-    return [site / file for name in needed for file in files[name] if not file.startswith("..") and not file.endswith(useless)]
-
-
-def _write_entry(project: list[Path], imports: set[str], warm_up: list[str]) -> None:
-    site = Path(sysconfig.get_path("purelib"))
+def _pack(project: list[Path], site: Site, packages: list[Package]) -> dict[str, Packed]:
     (_BUILD / "packed.txt").write_bytes(b"".join(bytes(file) + b"\n" for file in project))
     print(f"{_BUILD / 'packed.txt'} lists each file of the project that the component has", file=sys.stderr)
     if sum(file.stat().st_size for file in project) > _MAX_PROJECT_BYTES:
         largest = max(project, key=lambda file: file.stat().st_size)
         sys.exit(f"the project's files have over {_MAX_PROJECT_BYTES >> 20} MiB, and {largest} is the largest: name some in .componentignore")
     files = {f"{PROJECT}/{file.as_posix()}": pack(str(file)) for file in project}
-    for file in _package_files(site, imports):
-        if file.is_file():
-            files[f"{_PACKAGES}/{file.relative_to(site).as_posix()}"] = pack(str(file))
+    return files | {f"{PACKAGES}/{file}": pack(str(site.folder / file)) for file in site.files_of(packages)}
+
+
+def _write_entry(files: dict[str, Packed], extensions: Extensions, warm_up: list[str]) -> None:
     (_BUILD / "entry").mkdir(parents=True, exist_ok=True)
-    (_BUILD / "entry/files.pickle").write_bytes(pickle.dumps(files, protocol=5))
+    (_BUILD / "entry/files.pickle").write_bytes(pickle.dumps((files, extensions.for_component()), protocol=5))
     (_BUILD / "entry/bellwether_entry.py").write_text(_ENTRY.format(warm_up))
-    Path(_WARM_UP_FAILURE).unlink(missing_ok=True)
+    for report in (_WARM_UP_FAILURE, _LACK):
+        Path(report).unlink(missing_ok=True)
     # Python compares only the size and the second of a source, which two quick edits can share.
     shutil.rmtree(_BUILD / f"pycache{PROJECT}", ignore_errors=True)
 
@@ -132,6 +102,19 @@ def _componentize(tool: Tool, output: Path) -> None:
         if exports and type(error).__name__ == "PanicException" and "duplicate items" in str(error):
             sys.exit(f"{'one of the exports' if exports[1:] else 'the export'} `{'`, `'.join(exports)}` {problem}")
         raise
+
+
+def _repair(extensions: Extensions, report: str) -> None:
+    """Returns if the next attempt has other extensions than the failed one. Otherwise it ends the build, with the cause in its last lines."""
+    if extensions.withdraw(report):
+        return
+    if (lack := Lack.read(Path(_LACK))) is None:
+        sys.exit(report)
+    problem = None
+    if lack.kind == "extension" and (problem := extensions.provide(lack.name)) is None:
+        return
+    explanation = lack.explain(extensions.site, problem)
+    sys.exit(f"{report.rstrip()}\n\nerror: {explanation}" if explanation else report)
 
 
 def _warm_up_target(target: str) -> str:
@@ -166,14 +149,24 @@ def _main() -> None:
     # Python would handle Ctrl-C only after the tool has ended.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     project = project_files(Path(), options.data)
-    imports = _imports(project)
+    imports = all_imports(project)
+    site = Site(Path(sysconfig.get_path("purelib")), read_lines(Path("requirements.txt")))
+    packages = site.used_by(imports)
     # A host refuses a stage that imports wasi:http.
-    adds_http = options.http_on_demand and _sends(imports) and not re.search(r"(identity|serializer|compressor)-stage", options.world)
+    adds_http = options.http_on_demand and _sends(imports, packages) and not re.search(r"(identity|serializer|compressor)-stage", options.world)
     # For editors and type checkers. The component gets its own copy.
     tool = write_bindings(Path(), options.world, _BUILD / "bindings", adds_http=adds_http)
-    _write_entry(project, imports, options.warm_up)
+    files, extensions = _pack(project, site, packages), Extensions(site)
+    extensions.provide_for(required_imports(Path()))
     unfinished = _BUILD / f"{os.getpid()}.wasm"
-    _componentize(tool, unfinished)
+    while True:
+        _write_entry(files, extensions, options.warm_up)
+        try:
+            _componentize(tool, unfinished)
+            break
+        except SystemExit as failure:
+            _repair(extensions, str(failure))
+    sys.stderr.writelines(f"warning: {warning}\n" for warning in extensions.warnings())
     sys.stderr.write((_BUILD / "entry/warnings.txt").read_text("utf-8"))
     shutil.move(unfinished, options.output)
 

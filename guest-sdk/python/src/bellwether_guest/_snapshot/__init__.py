@@ -19,6 +19,8 @@ from typing import Any
 
 from .._report import PROJECT, print_exception
 from . import environment, files
+from .compiled import CompiledModules
+from .failures import noting_what_lacks
 from .seeds import seeding_in_each_instance
 from .world import CheckedApp
 
@@ -29,20 +31,23 @@ _LIBRARY, _BINDINGS = "/python", ("/world", "/bundled")
 _LEFT_OUT = {"__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo", "venv"}
 
 
-def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str) -> CheckedApp:
-    """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages.
+def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str, lack: str) -> CheckedApp:
+    """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages, and the extensions.
 
     `warnings` is a file to write, because componentize-py shows the output of this code only if the build fails. `targets` are those of
-    `--warm-up`, and the file `failure` gets the reason if the warm-up fails.
+    `--warm-up`, and the file `failure` gets the reason if the warm-up fails. The file `lack` says what an import has missed.
     """
     kept = files.Files()
-    for part in (_load(packed), _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
+    own, extensions = _load(packed)
+    for part in (own, _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
         kept.add(part)
     _replace({**kept.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
     environment.watch()
     # componentize-py prints through this hook what an export raises.
     sys.excepthook = lambda _kind, error, _stack: print_exception(error)
-    with _noting_host_calls(), _refusing_bind(), seeding_in_each_instance():
+    compiled = CompiledModules(*extensions)
+    sys.meta_path.insert(0, compiled)
+    with noting_what_lacks(compiled, lack), _noting_host_calls(), _refusing_bind(), seeding_in_each_instance():
         app = CheckedApp(importlib.import_module("app"))
     with open(warnings, "w", encoding="utf-8") as file:
         file.writelines(f"warning: {difference}\n" for difference in app.differences())
