@@ -14,6 +14,7 @@ import shutil
 import signal
 import sys
 import sysconfig
+import time
 from pathlib import Path
 
 from ._extensions import Extensions
@@ -47,6 +48,9 @@ sys.modules[__name__] = load_app(
 # The packages through which requests, httpx and those that depend on them send.
 _TRANSPORTS = ("urllib3", "httpcore", "httpcore2")
 
+# The default of a host's `max_size`.
+_MAX_COMPONENT_BYTES = 64 << 20
+
 # A quarter of the memory that a guest has by default.
 _MAX_PROJECT_BYTES = 64 << 20
 
@@ -65,6 +69,15 @@ def _sends(imports: set[str], packages: list[Package]) -> bool:
     return has_client or any(package.name in _TRANSPORTS for package in packages)
 
 
+def _late_modules(project: list[Path], packages: list[Package]) -> list[str]:
+    """openai imports a part of its API on first use, as for `client.chat.completions`. Each instance would have to compile it then."""
+    files = [file for package in packages for file in package.files if re.fullmatch(r"openai/resources/[\w/]+\.py", file)]
+    sources = "".join(file.read_text("utf-8", "replace") for file in project if files and file.suffix == ".py")
+    modules = [file.removesuffix(".py").split("/") for file in files]
+    # `chat/completions/completions.py` is behind `.chat.completions.`.
+    return [".".join(parts) for parts in modules if f".{'.'.join(dict.fromkeys(parts[2:]))}." in sources]
+
+
 def _pack(project: list[Path], site: Site, packages: list[Package]) -> dict[str, Packed]:
     (_BUILD / "packed.txt").write_bytes(b"".join(bytes(file) + b"\n" for file in project))
     print(f"{_BUILD / 'packed.txt'} lists each file of the project that the component has", file=sys.stderr)
@@ -75,9 +88,9 @@ def _pack(project: list[Path], site: Site, packages: list[Package]) -> dict[str,
     return files | {f"{PACKAGES}/{file}": pack(str(site.folder / file)) for file in site.files_of(packages)}
 
 
-def _write_entry(files: dict[str, Packed], extensions: Extensions, warm_up: list[str]) -> None:
+def _write_entry(files: dict[str, Packed], extensions: Extensions, late_modules: list[str], warm_up: list[str]) -> None:
     (_BUILD / "entry").mkdir(parents=True, exist_ok=True)
-    (_BUILD / "entry/files.pickle").write_bytes(pickle.dumps((files, extensions.for_component()), protocol=5))
+    (_BUILD / "entry/files.pickle").write_bytes(pickle.dumps((files, extensions.for_component(), late_modules), protocol=5))
     (_BUILD / "entry/bellwether_entry.py").write_text(_ENTRY.format(warm_up))
     for report in (_WARM_UP_FAILURE, _LACK):
         Path(report).unlink(missing_ok=True)
@@ -102,6 +115,23 @@ def _componentize(tool: Tool, output: Path) -> None:
         if exports and type(error).__name__ == "PanicException" and "duplicate items" in str(error):
             sys.exit(f"{'one of the exports' if exports[1:] else 'the export'} `{'`, `'.join(exports)}` {problem}")
         raise
+
+
+def _build(tool: Tool, files: dict[str, Packed], extensions: Extensions, late_modules: list[str], warm_up: list[str], output: Path) -> None:
+    def attempt() -> None:
+        while True:
+            _write_entry(files, extensions, late_modules, warm_up)
+            try:
+                return _componentize(tool, output)
+            except SystemExit as failure:
+                _repair(extensions, str(failure))
+
+    start = time.time()
+    attempt()
+    # Compiling the modules of packages leaves gaps in the memory, which the component stores. Their bytecode leaves none.
+    is_near = _MAX_COMPONENT_BYTES < output.stat().st_size < _MAX_COMPONENT_BYTES * 9 // 8
+    if is_near and any(file.stat().st_mtime > start for file in (_BUILD / f"pycache{PACKAGES}").rglob("*.pyc")):
+        attempt()
 
 
 def _repair(extensions: Extensions, report: str) -> None:
@@ -159,13 +189,7 @@ def _main() -> None:
     files, extensions = _pack(project, site, packages), Extensions(site)
     extensions.provide_for(required_imports(Path()))
     unfinished = _BUILD / f"{os.getpid()}.wasm"
-    while True:
-        _write_entry(files, extensions, options.warm_up)
-        try:
-            _componentize(tool, unfinished)
-            break
-        except SystemExit as failure:
-            _repair(extensions, str(failure))
+    _build(tool, files, extensions, _late_modules(project, packages), options.warm_up, unfinished)
     sys.stderr.writelines(f"warning: {warning}\n" for warning in extensions.warnings())
     sys.stderr.write((_BUILD / "entry/warnings.txt").read_text("utf-8"))
     shutil.move(unfinished, options.output)

@@ -38,7 +38,7 @@ _ENVIRONMENT = {
     "PYO3_BUILD_EXTENSION_MODULE": "1",
 }
 
-_LINKER_OPTIONS = ["-flavor", "wasm", "--shared", "--experimental-pic", "--unresolved-symbols=import-dynamic", "--no-export-dynamic", "--strip-debug"]
+_LINKER_OPTIONS = ["-flavor", "wasm", "--shared", "--experimental-pic", "--unresolved-symbols=import-dynamic", "--no-export-dynamic", "--strip-all"]
 
 # All that decides what a source package becomes. Any compiler's result will do, so a kept library needs no Rust.
 RECIPE = json.dumps([_TARGET, _PYO3_CONFIG, _ENVIRONMENT, _LINKER_OPTIONS])
@@ -75,13 +75,12 @@ class Toolchain:
         # A new time would have cargo compile PyO3 again.
         if not config.exists() or config.read_text("utf-8") != _PYO3_CONFIG:
             config.write_text(_PYO3_CONFIG, "utf-8")
-        environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYO3_", "CARGO_PROFILE_"))}
-        environment |= {**_ENVIRONMENT, "PYO3_CONFIG_FILE": str(config), "CARGO_TARGET_DIR": target, "CARGO_BUILD_BUILD_DIR": target}
+        variables = {**_ENVIRONMENT, "PYO3_CONFIG_FILE": str(config), "CARGO_TARGET_DIR": target, "CARGO_BUILD_BUILD_DIR": target}
         command = ["cargo", "rustc", "--manifest-path", str(manifest), "--release", "--lib", "--crate-type", "staticlib", "--target", _TARGET]
-        run("cargo", [*command, *features], work, environment)
+        run("cargo", [*command, *features], work, variables)
         archives = map(str, Path(target, _TARGET, "release").glob("*.a"))
         export = f"--export=PyInit_{module.rpartition('.')[2]}"
-        run("the linker", [str(self.linker), *_LINKER_OPTIONS, export, *archives, "-o", str(output)], work, environment)
+        run("the linker", [str(self.linker), *_LINKER_OPTIONS, export, *archives, "-o", str(output)], work, {})
 
 
 def _ask(*command: str) -> str:

@@ -20,8 +20,6 @@ from .tools import Unobtainable, run
 # componentize-py links the files with these endings.
 SUFFIXES = (f".cpython-{PYTHON.replace('.', '')}-wasm32-wasi.so", ".abi3.so")
 
-MAGIC = b"\0asm"
-
 # No standard names the platform yet.
 _PLATFORMS = ("wasi_0_0_0_wasm32", "wasi_wasm32", "wasm32_wasi", "wasm32_wasip2")
 
@@ -82,7 +80,7 @@ def _produce(package: Package, module: str, origins: list[str], work: Path, outp
         options = [*origins, "--only-binary=:all:", "--implementation=cp", f"--python-version={PYTHON}", *platforms]
         with zipfile.ZipFile(_download(package, options, work)) as wheel:
             for name in {module.replace(".", "/") + suffix for suffix in SUFFIXES} & set(wheel.namelist()):
-                if (data := wheel.read(name)).startswith(MAGIC):
+                if (data := wheel.read(name)).startswith(b"\0asm"):
                     output.write_bytes(data)
                     return
     toolchain = Toolchain.find()
@@ -103,8 +101,7 @@ def _download(package: Package, options: list[str], work: Path) -> Path:
     command = [sys.executable, "-I", "-m", "pip", "download", "--disable-pip-version-check", "--no-input", "--no-deps", "--dest", str(folder)]
     # pip has cargo describe a source package in a temporary folder, which fails within a workspace.
     in_workspace = any((parent / "Cargo.toml").exists() for parent in Path(os.environ.get("TMPDIR", ""), "pip").parents)
-    environment = {name: value for name, value in os.environ.items() if name != "TMPDIR" or not in_workspace}
-    run("pip", [*command, *options, f"{package.name}=={package.version}"], work, environment)
+    run("pip", [*command, *options, f"{package.name}=={package.version}"], work, {"TMPDIR": "/tmp"} if in_workspace else {})
     return next(folder.iterdir())
 
 

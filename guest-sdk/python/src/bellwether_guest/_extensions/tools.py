@@ -8,15 +8,20 @@ import textwrap
 from collections.abc import Mapping
 from pathlib import Path
 
-_SHOWN_LINES = 12
+_SHOWN_LINES = 25
+
+# The starts of the variables that an author sets for other crates. They would also reach the cargo that pip runs.
+_FOREIGN = ("PYO3_", "CARGO_PROFILE_", "CARGO_TARGET_DIR", "CARGO_BUILD_TARGET", "CARGO_BUILD_BUILD_DIR", "CARGO_TARGET_WASM32")
 
 
 class Unobtainable(Exception):
     """The build cannot get an extension for WASI. The text has the reason and a remedy."""
 
 
-def run(title: str, command: list[str], work: Path, environment: Mapping[str, str]) -> None:
+def run(title: str, command: list[str], work: Path, variables: Mapping[str, str]) -> None:
     """The tool runs in the root folder, so that no `rust-toolchain.toml` or `.cargo/config.toml` around the project or the cache counts."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(_FOREIGN) and not name.endswith("RUSTFLAGS")}
+    environment |= variables
     log = work / "log.txt"
     with log.open("wb") as file:
         try:

@@ -13,7 +13,7 @@ import sys
 import tempfile
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import ModuleType
 from typing import Any
 
@@ -32,23 +32,28 @@ _LEFT_OUT = {"__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_
 
 
 def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str, lack: str) -> CheckedApp:
-    """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages, and the extensions.
+    """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages, the extensions,
+    and the modules that calls would import.
 
     `warnings` is a file to write, because componentize-py shows the output of this code only if the build fails. `targets` are those of
     `--warm-up`, and the file `failure` gets the reason if the warm-up fails. The file `lack` says what an import has missed.
     """
     kept = files.Files()
-    own, extensions = _load(packed)
+    own, (linked, missing), late_modules = _load(packed)
     for part in (own, _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
         kept.add(part)
     _replace({**kept.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
     environment.watch()
     # componentize-py prints through this hook what an export raises.
     sys.excepthook = lambda _kind, error, _stack: print_exception(error)
-    compiled = CompiledModules(*extensions)
+    compiled = CompiledModules(linked, missing)
     sys.meta_path.insert(0, compiled)
     with noting_what_lacks(compiled, lack), _noting_host_calls(), _refusing_bind(), seeding_in_each_instance():
         app = CheckedApp(importlib.import_module("app"))
+        for module in late_modules:
+            if module.partition(".")[0] in sys.modules:
+                with suppress(ImportError):
+                    importlib.import_module(module)
     with open(warnings, "w", encoding="utf-8") as file:
         file.writelines(f"warning: {difference}\n" for difference in app.differences())
     if targets:
