@@ -18,17 +18,20 @@ const QUIET_STEPS = 64;
 
 /** Promises, and the ids of timers. */
 const awaited = new Set<unknown>();
-/** The ids of intervals and of timers beyond the grace. */
-const notAwaited = new Set<unknown>();
+const intervals = new Set<unknown>();
+/** The ids of timers beyond the grace. */
+const longTimers = new Set<unknown>();
+/** The waits for the next part of a reply, whose readers may have given up. */
+const reads = new Set<unknown>();
 
 let onIdle: (() => void) | undefined;
-let [quietSteps, hasEnded, hasWarned] = [0, false, false];
+let [quietSteps, hasEnded, hasWarned, awaitsAll] = [0, false, false, false];
 /** How much of the grace is used; `undefined` before its start. It counts delays, so the load of the machine does not decide what is dropped. */
 let spent: number | undefined;
 
 /** Begins a call that ends with `finishWork`. */
 export function beginWork(): void {
-  [hasEnded, spent] = [false, undefined];
+  [hasEnded, spent, awaitsAll] = [false, undefined, false];
 }
 
 /** The same promise. `finishWork` waits for it. */
@@ -37,6 +40,22 @@ export function track<T>(work: Promise<T>): Promise<T> {
   remember(work, awaited);
   work.then(end, end);
   return work;
+}
+
+/** The same promise. `finishWork` waits for it only after `awaitAllWork`. */
+export function noteRead(read: Promise<void>): Promise<void> {
+  (awaitsAll ? awaited : reads).add(read);
+  void read.then(() => forget(read));
+  return read;
+}
+
+/** For a response whose client has left. Its producer notices that only after its present timer or read, and has to reach its `finally`. */
+export function awaitAllWork(): void {
+  awaitsAll = true;
+  for (const among of [longTimers, reads]) {
+    for (const work of among) awaited.add(work);
+    among.clear();
+  }
 }
 
 /** Tells `finishWork` that some promise is still at work. */
@@ -51,11 +70,12 @@ export async function finishWork(): Promise<void> {
     await (awaited.size > 0 ? new Promise<void>((resolve) => (onIdle = resolve)) : undefined);
   }
   hasEnded = true;
-  if (notAwaited.size > 0 && !hasWarned) {
+  if (intervals.size + longTimers.size > 0 && !hasWarned) {
     hasWarned = true;
     console.warn(`the call ends before an interval, or timers of over ${GRACE} ms: clear them, or await their work, as with \`waitUntil\``);
   }
-  notAwaited.clear();
+  intervals.clear();
+  longTimers.clear();
 }
 
 /** Replaces the engine's timers with ones for which `finishWork` waits. */
@@ -77,7 +97,7 @@ export function trackTimers(): void {
           throw thrown;
         }
       }, delay);
-      remember(id, start === repeat || due > GRACE ? notAwaited : awaited);
+      remember(id, start === repeat ? intervals : due > GRACE && !awaitsAll ? longTimers : awaited);
       return id;
     };
   };
@@ -96,6 +116,8 @@ function remember(work: unknown, among: Set<unknown>): void {
 
 function forget(work: unknown): void {
   noteProgress();
-  notAwaited.delete(work);
+  intervals.delete(work);
+  longTimers.delete(work);
+  reads.delete(work);
   if (awaited.delete(work) && awaited.size === 0) onIdle?.();
 }

@@ -5,16 +5,28 @@ const REDIRECTS = [301, 302, 303, 307, 308];
 const BODY_HEADERS = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
 const CREDENTIALS = ["authorization", "cookie", "proxy-authorization"];
 
-export type Options = Pick<RequestInit, "body" | "signal"> & { method: string; headers: Headers };
+export interface Options extends Pick<RequestInit, "signal"> {
+  method: string;
+  headers: Headers;
+  body: Uint8Array<ArrayBuffer> | ReadableStream<unknown> | undefined;
+}
+
 export type Fetch = (url: URL, init: Options) => Promise<Response>;
 
-export async function follow(send: Fetch, url: URL, init: Options, redirect: RequestRedirect | undefined): Promise<Response> {
+export function checkRedirect(redirect: RequestRedirect = "follow"): RequestRedirect {
+  if (["follow", "manual", "error"].includes(redirect)) return redirect;
+  throw new TypeError(`the option \`redirect\` is ${JSON.stringify(redirect)}: give "follow", "manual" or "error"`);
+}
+
+export async function follow(send: Fetch, url: URL, init: Options, redirect: RequestRedirect): Promise<Response> {
   const { headers } = init;
   for (let count = 0; ; count++) {
     const response = await send(url, init);
-    const location = REDIRECTS.includes(response.status) ? response.headers.get("location") : null;
+    const location = redirect !== "manual" && REDIRECTS.includes(response.status) ? response.headers.get("location") : null;
     if (location === null) return count === 0 ? response : Object.defineProperty(response, "redirected", { value: true });
-    const next = new URL(location, url);
+    response.body?.cancel().catch(() => undefined);
+    // A header has one character for each byte, and servers send UTF-8 here.
+    const next = new URL(location.replace(/[\x80-\xff]/g, (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase()}`), url);
     const refusal = (why: string) => new TypeError(`the redirect from ${url.origin} to ${next.origin} is not followed: ${why}`);
     if (redirect === "error") throw refusal('the option `redirect` is "error"');
     if (count === MAX_REDIRECTS) throw refusal(`there were ${MAX_REDIRECTS} before it`);

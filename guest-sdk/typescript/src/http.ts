@@ -7,8 +7,9 @@ import "./engine/index";
 import { Fields, type IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam } from "wasi:http/types@0.2.10";
 import type { InputStream, OutputStream } from "wasi:io/streams@0.2.10";
 
-import { beginWork, finishWork, track } from "./background";
+import { awaitAllWork, beginWork, finishWork, track } from "./background";
 import { type Settings, settingsOfRequest } from "./engine/settings";
+import { appendHeader, failureOf, isClosed, latin1, withHandle } from "./engine/wasi";
 import { reportOf, textOf } from "./text";
 
 export type { Settings };
@@ -94,8 +95,9 @@ function receive(incoming: IncomingRequest, method: string): Request {
   }
   // HTTP/2 sends each cookie by itself, and the engine would join them with commas.
   if (cookies.length > 0) headers.push(["cookie", cookies.join("; ")]);
-  if (method === "GET" || method === "HEAD") return new Request(url, { method, headers });
-  return new Request(url, { method, headers, body: withHandle(incoming.consume(), (body) => withHandle(body.stream(), readAll)) });
+  const body = method === "GET" || method === "HEAD" ? undefined : withHandle(incoming.consume(), (given) => withHandle(given.stream(), readAll));
+  // A handler that passes the request on leaves the redirects to its client.
+  return new Request(url, { method, headers, body, redirect: "manual" });
 }
 
 /**
@@ -134,8 +136,8 @@ function readAll(stream: InputStream): Uint8Array<ArrayBuffer> {
 function headOf({ status, headers }: Response, length: string | null): OutgoingResponse {
   const fields = new Fields();
   try {
-    for (const [name, value] of headers) if (name !== "content-length") append(fields, name, value);
-    if (length !== null) append(fields, "content-length", length);
+    for (const [name, value] of headers) if (name !== "content-length") appendHeader(fields, name, value);
+    if (length !== null) appendHeader(fields, "content-length", length);
   } catch (thrown) {
     fields[Symbol.dispose]();
     throw thrown;
@@ -145,23 +147,14 @@ function headOf({ status, headers }: Response, length: string | null): OutgoingR
   return head;
 }
 
-function append(fields: Fields, name: string, value: string): void {
-  const bytes = Uint8Array.from(value, (character) => character.charCodeAt(0));
-  try {
-    fields.append(name, bytes);
-  } catch (thrown) {
-    // Frameworks set headers such as `connection` and `transfer-encoding`, which only the host may send.
-    if (failureOf(thrown)?.tag !== "forbidden") throw new Error(`the header \`${name}\` cannot be sent`, { cause: thrown });
-  }
-}
-
 async function send(given: Answer["body"], body: OutgoingBody): Promise<void> {
   if (given !== undefined) {
     const [{ chunks, first }, stream] = [given, body.write()];
     try {
       for (let next = await first; !next.done; next = await chunks.read()) writeAll(stream, next.value);
     } catch (thrown) {
-      if (!isClosed(thrown)) console.error(`the body of a response is incomplete: ${reportOf(thrown)}`);
+      if (isClosed(thrown)) awaitAllWork();
+      else console.error(`the body of a response is incomplete: ${reportOf(thrown)}`);
       stream[Symbol.dispose]();
       // Without `finish`, the client sees that the body is incomplete.
       body[Symbol.dispose]();
@@ -183,28 +176,5 @@ function writeAll(stream: OutputStream, bytes: Uint8Array): void {
     const room = Number(stream.checkWrite());
     if (room === 0) stream.blockingFlush();
     else stream.write(bytes.subarray(at, (at += room)));
-  }
-}
-
-/** Whether the error of a stream is just its end. Drops the handle that another error has. */
-function isClosed(thrown: unknown): boolean {
-  const failure = failureOf(thrown);
-  if (failure?.tag === "last-operation-failed") (failure.val as Disposable)[Symbol.dispose]();
-  return failure?.tag === "closed";
-}
-
-function failureOf(thrown: unknown): { tag: string; val?: unknown } | undefined {
-  return (thrown as { payload?: { tag: string } } | null | undefined)?.payload;
-}
-
-function latin1(bytes: Uint8Array): string {
-  return Reflect.apply(String.fromCharCode, undefined, bytes) as string;
-}
-
-function withHandle<H extends Disposable, T>(handle: H, use: (handle: H) => T): T {
-  try {
-    return use(handle);
-  } finally {
-    handle[Symbol.dispose]();
   }
 }

@@ -6,6 +6,7 @@ import { join, resolve } from "node:path";
 import { argv } from "node:process";
 import { pathToFileURL } from "node:url";
 
+import { ENVIRONMENT, HTTP, exposing, found, withImports } from "./added-imports.mjs";
 import { repairBindings } from "./bindings.mjs";
 import { withCache } from "./engine-cache.mjs";
 import { withFailureReports } from "./failures.mjs";
@@ -28,10 +29,15 @@ export async function cacheEngine() {
   const types = readTypes("types");
   splicer.spliceBindings = (module, enabled, ...more) => {
     checkExports(types);
-    const spliced = /** @type {{ jsBindings: string }} */ (cached.spliceBindings(module, enabled, ...more));
+    // The waits of `fetch` are timers.
+    const http = enabled.includes("clocks") ? HTTP : [];
+    const sends = (types.world.includes("// export wasi:http/") ? enabled : neededFeatures(enabled, "")).includes("http");
+    const added = [...(sends ? http : []), ...(found.setting && !types.world.includes("// import wasi:cli/environment@") ? ENVIRONMENT : [])];
+    const spliced = /** @type {{ jsBindings: string }} */ (withImports(cached.spliceBindings, added)(module, enabled, ...more));
     const features = neededFeatures(enabled, spliced.jsBindings);
-    splicer.stubWasi = (built, _, ...rest) => keepingEntropy(cached.stubWasi)(built, features, ...rest);
-    return { ...spliced, jsBindings: withRandomNumbers(withFailureReports(repairBindings(spliced.jsBindings, features)), features) };
+    splicer.stubWasi = (built, _, ...rest) => keepingEntropy(withImports(cached.stubWasi, added))(built, features, ...rest);
+    const bindings = exposing(repairBindings(spliced.jsBindings, features), [...http, ...ENVIRONMENT]);
+    return { ...spliced, jsBindings: withRandomNumbers(withFailureReports(bindings), features) };
   };
   explainBuildErrors();
 }

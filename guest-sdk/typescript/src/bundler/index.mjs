@@ -4,6 +4,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { URL, fileURLToPath } from "node:url";
 
+import { findSetting } from "./added-imports.mjs";
 import { findFetch } from "./optional-http.mjs";
 import { recordSourceLines } from "./source-lines.mjs";
 import { copyWit } from "./wit-copy.mjs";
@@ -42,6 +43,7 @@ export function bundleOptions({ optionalHttp = false } = {}) {
       importFirst(fileURLToPath(new URL(`../engine/${isStage ? "crypto" : "index"}.ts`, import.meta.url))),
       !hasEnvironment && warnOfEnvironment(),
       optionalHttp && [findFetch(), copyWit()],
+      findSetting(),
       recordSourceLines(),
       keepBundle(resolve("build/component.js")),
     ],

@@ -63,5 +63,8 @@ function clone(this: Response): Response {
       arrayBuffer: { configurable: true, value: () => (this.url === "" ? holder.arrayBuffer() : track(holder.arrayBuffer())) },
     });
   }
-  return Object.defineProperties(new Response(given, this), { url: { value: this.url }, redirected: { value: this.redirected } });
+  const { url, redirected, type, status, statusText, headers } = this;
+  // A server can send a status that the constructor refuses.
+  const copy = new Response(given, { status: Math.min(status, 599), statusText, headers });
+  return Object.defineProperties(copy, { url: { value: url }, redirected: { value: redirected }, type: { value: type }, status: { value: status } });
 }

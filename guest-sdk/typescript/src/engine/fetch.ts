@@ -1,73 +1,78 @@
-// Requests that a guest sends.
+// `fetch`, on wasi:http.
 //
-// The engine's `fetch` follows no redirects, and ignores the signal of a request with a body. It sends a method that is not valid as GET,
-// and a stream that has failed as a complete body. It does not use the constructors that `messages.ts` repairs.
+// The engine's own cannot be repaired. It never drops the handles of a request, hides why one has failed, reads no reply during an upload,
+// and traps if the host takes no more of a body.
 
 import { track } from "../background";
-import { type Fetch, type Options, follow, untilAborted } from "../fetch-rules";
-import { headersFor, isForm, unusedBodyOf } from "./messages";
+import { type Fetch, type Options, checkRedirect, follow, untilAborted } from "../fetch-rules";
+import { bytesOf } from "./bytes";
+import { Exchange } from "./exchange";
+import { hasStream, headersFor, unusedBodyOf } from "./messages";
+import { responseOf } from "./replies";
+import { isBeingBuilt } from "./settings";
+import { addedInterfaces } from "./wasi";
 
 const METHOD = /^[\w!#$%&'*+.^`|~-]+$/;
 
-export function repairFetch(): void {
+export function replaceFetch(): void {
+  const { "wasi:http/types": types, "wasi:http/outgoing-handler": handler } = addedInterfaces();
+  const http = types && handler && { ...types, ...handler };
   const { fetch: original } = globalThis;
-  const send: Fetch = (url, init) => untilAborted(init.signal ?? null, () => sendOnce(original, url, init));
+  const send: Fetch = async (url, init) => {
+    checkUrl(url);
+    url.hash = "";
+    if (http === undefined || url.protocol === "blob:") return untilAborted(init.signal ?? null, () => sendByEngine(original, url, init));
+    const exchange = new Exchange(http, url, init);
+    const head = await exchange.send();
+    try {
+      return responseOf(exchange, head);
+    } catch (error) {
+      exchange.close();
+      throw error;
+    }
+  };
   const perform = async (input: RequestInfo | URL, given: RequestInit) => {
+    if (isBeingBuilt()) throw new TypeError("`fetch` is called while the component is built: move the call into a function");
     const request = input instanceof Request ? input : undefined;
-    const [url, options] = [new URL(input instanceof Request ? input.url : input), optionsOf(request, given)];
-    const init = isForm(options.body) ? await withEncodedForm(options) : options;
-    // The engine's `Request` forgets its option `redirect`. It may have been "manual", so the response is returned as it is.
-    return request !== undefined || given.redirect === "manual" ? send(url, init) : follow(send, url, init, given.redirect);
+    const url = new URL(input instanceof Request ? input.url : input);
+    const redirect = checkRedirect(given.redirect ?? request?.redirect);
+    return follow(send, url, await optionsOf(request, given), redirect);
   };
   globalThis.fetch = (input: RequestInfo | URL, init?: RequestInit) => track(perform(input, init ?? {}));
 }
 
-function optionsOf(request: Request | undefined, given: RequestInit): Options {
+function checkUrl({ protocol, username, password }: URL): void {
+  if (!["http:", "https:", "blob:"].includes(protocol)) throw new TypeError(`\`fetch\` cannot load ${protocol} in a component: use http: or https:`);
+  if (username !== "" || password !== "") throw new TypeError("`fetch` takes no URL with credentials: send them in the header `authorization`");
+}
+
+async function optionsOf(request: Request | undefined, given: RequestInit): Promise<Options> {
   // A `Request` can serve as the options, and has no properties of its own to copy.
-  const { method = request?.method ?? "GET", signal = request?.signal } = given;
+  const { method = request?.method ?? "GET", signal = request?.signal, body: own } = given;
   if (!METHOD.test(method)) throw new TypeError(`${JSON.stringify(method)} is no method of HTTP: give one such as "POST"`);
+  const owner = own === undefined || own === null ? request : given instanceof Request ? given : undefined;
+  const content = (owner ? unusedBodyOf(owner) : own) ?? undefined;
+  if (content !== undefined && /^(GET|HEAD)$/i.test(method)) throw new TypeError(`a ${method} request has no body: give a method such as "POST"`);
+  const headers = headersFor(content, given.headers ?? request?.headers, owner);
+  if (!headers.has("accept")) headers.set("accept", "*/*");
+  if (content instanceof ReadableStream && (owner === undefined || hasStream(owner))) return { method, signal, headers, body: content };
+  // Bytes can be sent again after a redirect.
+  const body = content === undefined ? undefined : await encode(content, headers);
   // Some servers refuse these methods without `content-length: 0`.
-  const body = given.body ?? (request && unusedBodyOf(request)) ?? (/^(POST|PUT|PATCH)$/i.test(method) ? new Uint8Array() : undefined);
-  return { method, signal, body, headers: headersFor(body, given.headers ?? request?.headers, body === given.body ? undefined : request) };
+  if (body !== undefined || /^(POST|PUT|PATCH)$/i.test(method)) headers.set("content-length", String(body?.length ?? 0));
+  return { method, signal, headers, body };
 }
 
-function sendOnce(original: Fetch, url: URL, init: Options): Promise<Response> {
-  if (!["http:", "https:", "blob:"].includes(url.protocol)) {
-    throw new TypeError(`\`fetch\` cannot load ${url.protocol} in a component: use http: or https:`);
-  }
-  url.hash = "";
-  const { body, headers } = init;
-  if (!(body instanceof ReadableStream)) return original(url, init);
-  const length = Number(headers.get("content-length") ?? Infinity);
-  return new Promise((resolve, reject) => void original(url, { ...init, body: stallingOnFailure(body, length, reject) }).then(resolve, reject));
+/** A copy of the bytes. Sets their type, unless the headers have one. */
+async function encode(content: BodyInit, headers: Headers): Promise<Uint8Array<ArrayBuffer>> {
+  if (ArrayBuffer.isView(content)) return bytesOf(content).slice();
+  const message = typeof content === "string" ? undefined : new Response(content);
+  const type = message === undefined ? "text/plain;charset=UTF-8" : message.headers.get("content-type");
+  if (type !== null && !headers.has("content-type")) headers.set("content-type", type);
+  return message === undefined ? new TextEncoder().encode(content as string) : new Uint8Array(await message.arrayBuffer());
 }
 
-/** The engine cannot break a request off. A body without an end keeps the server from taking a part for the whole. */
-function stallingOnFailure(body: ReadableStream<unknown>, length: number, fail: (error: Error) => void): ReadableStream<Uint8Array> {
-  // A response refuses a stream that was read before.
-  const reader = (new Response(body).body as typeof body).getReader();
-  let sent = 0;
-  return new ReadableStream({
-    async pull(output) {
-      try {
-        const { done, value } = await reader.read();
-        if (done) return output.close();
-        const bytes = (typeof value === "string" ? new TextEncoder().encode(value) : value) as Uint8Array;
-        if (bytes[Symbol.toStringTag] !== "Uint8Array") throw new TypeError("a chunk is no Uint8Array: encode it with TextEncoder");
-        // The engine would trap.
-        if ((sent += bytes.length) > length) throw new RangeError(`it has over ${length} bytes: correct or delete the header \`content-length\``);
-        output.enqueue(bytes);
-      } catch (cause) {
-        fail(new TypeError(`the body of a request has failed: ${String(cause)}`, { cause }));
-        await new Promise(() => undefined);
-      }
-    },
-    cancel: (reason) => reader.cancel(reason),
-  });
-}
-
-async function withEncodedForm(init: Options): Promise<Options> {
-  const form = new Response(init.body);
-  if (!init.headers.has("content-type")) init.headers.set("content-type", form.headers.get("content-type") ?? "");
-  return { ...init, body: await form.arrayBuffer() };
+/** For `blob:`, and for a build without bindings of wasi:http. The engine would send a stream that has failed as a complete body. */
+async function sendByEngine(original: typeof fetch, url: URL, { body, ...init }: Options): Promise<Response> {
+  return original(url, { ...init, body: body instanceof ReadableStream ? await new Response(body).arrayBuffer() : body });
 }

@@ -9,7 +9,7 @@ import { reportOf } from "../text";
 import { repairBodies } from "./bodies";
 import { repairBuffer } from "./buffer";
 import { repairDecompression } from "./compression";
-import { repairFetch } from "./fetch";
+import { replaceFetch } from "./fetch";
 import { IS_DEFAULT_ENGINE } from "./kind";
 import { repairMessages } from "./messages";
 import { provideProcessEnv } from "./settings";
@@ -22,7 +22,7 @@ if (IS_DEFAULT_ENGINE) {
   if (!("Intl" in globalThis)) warnOfLocales();
   repairMessages();
   repairBodies();
-  repairFetch();
+  replaceFetch();
   repairStreams();
   repairDecompression();
   repairUrls();

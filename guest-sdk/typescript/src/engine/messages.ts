@@ -1,12 +1,30 @@
 // Making requests and responses, with their headers and forms.
 
+import { checkRedirect } from "../fetch-rules";
 import { wrapConstructor, wrapMethod } from "./wrap";
+
+/** What the engine's `Request` forgets. */
+interface Details {
+  redirect: RequestRedirect;
+  /** Whether its body was given as a stream, which cannot be sent twice. */
+  hasStream: boolean;
+}
+
+const details = new WeakMap<object, Details>();
 
 export function repairMessages(): void {
   wrapConstructor(Response, (create, body?: BodyInit, init?: ResponseInit) =>
     isForm(body) ? withForm(body, init?.headers, (safe) => create(safe, init)) : create(body, init),
   );
   wrapConstructor(Request, createRequest);
+  wrapMethod(Request.prototype, "clone", (request, clone) => withDetails(clone() as Request, request.redirect, hasStream(request)));
+  Object.defineProperty(Request.prototype, "redirect", {
+    configurable: true,
+    enumerable: true,
+    get(this: Request) {
+      return details.get(this)?.redirect ?? "follow";
+    },
+  });
   // The engine does not encode the location, and gives the response no `url`.
   wrapMethod(Response, "redirect", (_, redirect, url: string | URL, status?: number) =>
     Object.defineProperty(redirect(URL.canParse(url) ? new URL(url).href : url, status), "url", { value: "" }),
@@ -15,7 +33,16 @@ export function repairMessages(): void {
   wrapMethod(FormData.prototype, "set", setField);
 }
 
-export function isForm(body: unknown): body is FormData | URLSearchParams {
+export function hasStream(request: object | undefined): boolean {
+  return (request && details.get(request)?.hasStream) ?? false;
+}
+
+function withDetails(request: Request, redirect: RequestRedirect, hasStream: boolean): Request {
+  if (hasStream || redirect !== "follow") details.set(request, { redirect, hasStream });
+  return request;
+}
+
+function isForm(body: unknown): body is FormData | URLSearchParams {
   return body instanceof FormData || body instanceof URLSearchParams;
 }
 
@@ -33,13 +60,16 @@ export function headersFor(body: BodyInit | null | undefined, given: HeadersInit
 function createRequest(create: (...args: unknown[]) => Request, input: RequestInfo | URL, init?: RequestInit): Request {
   const base = input instanceof Request ? input : undefined;
   // A `Request` can serve as the options, and has no properties of its own to copy.
-  const { method, headers: given = base?.headers, signal, body: own } = init ?? {};
+  const { method, headers: given = base?.headers, signal, body: own, redirect = base?.redirect } = init ?? {};
+  // Libraries send streams only if the constructor reads this option.
+  if (own instanceof ReadableStream) Reflect.get(init ?? {}, "duplex");
   // The engine's own pipe would trap, see `streams.ts`.
   const body = own ?? (base && unusedBodyOf(base)?.pipeThrough(new TransformStream()));
   const owner = body === own ? undefined : base;
   const headers = body !== undefined && (owner || given instanceof Headers) ? headersFor(body, given, owner) : given;
   const make = (body: unknown) => create(input, { method, headers, signal, body });
-  return isForm(body) ? withForm(body, headers, make) : make(body);
+  const isStream = body instanceof ReadableStream && (owner || init instanceof Request ? hasStream(owner ?? init) : true);
+  return withDetails(isForm(body) ? withForm(body, headers, make) : make(body), checkRedirect(redirect), isStream);
 }
 
 export function unusedBodyOf(request: Request): ReadableStream<Uint8Array> | null {

@@ -5,6 +5,7 @@ import { readEnvironment } from "#environment";
 
 import { invalid } from "../calls";
 import { UnavailableError } from "../errors";
+import { addedInterfaces } from "./wasi";
 
 export type Settings = Record<string, string | undefined>;
 
@@ -34,8 +35,9 @@ export function readSetting(name: string): string | undefined {
 }
 
 export function howToSet(name: string): string {
-  const flags = [readConfig && "--config-value", readEnvironment && "--env"];
-  return `give it with ${flags.flatMap((flag) => (flag ? [`\`${flag} ${name}=VALUE\``] : [])).join(" or ")}`;
+  const [table, flag] = readConfig === undefined ? ["env", "--env"] : ["config", "--config-value"];
+  const flags = `\`${flag} ${name}=VALUE\`${readConfig && environmentReader() ? ` or \`--env ${name}=VALUE\`` : ""}`;
+  return `add it to \`${table}\` in the guest's table of the configuration, or give it to all guests with ${flags}`;
 }
 
 /** The settings for one request. Only those of the environment can be listed. */
@@ -74,7 +76,12 @@ export function provideProcessEnv(): void {
 
 function environment(): Map<string, string> {
   if (variables === undefined && isBeingBuilt()) return new Map();
-  return (variables ??= new Map(readEnvironment?.()));
+  return (variables ??= new Map(environmentReader()?.()));
+}
+
+/** The build adds the environment to a world that lacks it, so that `setting` does not ignore `--env`. */
+function environmentReader(): typeof readEnvironment {
+  return readEnvironment ?? addedInterfaces()["wasi:cli/environment"]?.getEnvironment;
 }
 
 /** Lets an object read its properties when they are used. It keeps what is assigned to it. */
@@ -94,7 +101,7 @@ function viewOf(read: (name: string) => string | undefined): ProxyHandler<Settin
 }
 
 /** A call of the host would trap then. The engine has no flag for it, but it refuses timers. */
-function isBeingBuilt(): boolean {
+export function isBeingBuilt(): boolean {
   try {
     if (!isRunning) globalThis.clearTimeout?.(globalThis.setTimeout(() => undefined));
     isRunning = true;

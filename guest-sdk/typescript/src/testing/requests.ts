@@ -38,10 +38,9 @@ export function interceptRequests(): void {
 async function answered(answer: Answer, input: RequestInfo | URL, init: RequestInit | undefined): Promise<Response> {
   const request = new Request(input, init);
   const { url, method, headers, signal, redirect } = request;
-  const options = { method, headers, signal, body: request.body && (await request.arrayBuffer()) };
+  const options = { method, headers, signal, body: request.body === null ? undefined : new Uint8Array(await request.arrayBuffer()) };
   const send = (to: URL, given: RequestInit) => untilAborted(signal, () => ask(answer, new Request(to, given)));
-  // A component follows no redirects of a `Request` object.
-  return input instanceof Request || redirect === "manual" ? send(new URL(url), options) : follow(send, new URL(url), options, redirect);
+  return follow(send, new URL(url), options, redirect);
 }
 
 async function ask(answer: Answer, request: Request): Promise<Response> {
