@@ -3,7 +3,7 @@
 import { Float, Tagged, ownBytes } from "./cbor";
 import { isSameBytes } from "./cbor-items";
 import { crc32 } from "./crc32";
-import { privateReaders } from "./private-fields";
+import { isAnnotation, privateReaders } from "./private-fields";
 import { isShared } from "./shared-tags";
 import { isWellFormed } from "./text";
 
@@ -107,6 +107,7 @@ export function keepsTypes(given: unknown, read: unknown): boolean {
   return (isShared(given) ? Object.keys(given) : Reflect.ownKeys(given)).every((key) => {
     const part: unknown = Reflect.get(given, key);
     if (Object.hasOwn(read, key)) return (isPlain && part === undefined) || keepsTypes(part, Reflect.get(read, key));
+    if (isAnnotation(given, key)) return true;
     if (typeof key !== "string" || !isWellFormed(key) || !Object.prototype.propertyIsEnumerable.call(given, key)) return false;
     return Array.isArray(given) ? /^\d+$/.test(key) : !(given instanceof Map || given instanceof Set || given instanceof Date);
   });

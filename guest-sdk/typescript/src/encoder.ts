@@ -3,7 +3,7 @@
 import { EXACT, Float, MAJOR, MAX_DEPTH, SHARED_TAGS, Simple, TAG, TYPED_ARRAYS, Tagged, ownBytes } from "./cbor-types";
 import { type Writer, createWriter } from "./cbor-writer";
 import { EncodeError } from "./errors";
-import { hasPrivateFields, privateReaders } from "./private-fields";
+import { hasPrivateFields, isAnnotation, privateReaders } from "./private-fields";
 import { OBJECT_TAG } from "./python-form";
 import { isShared, textOfDate, timeOfText } from "./shared-tags";
 import { textOf } from "./text";
@@ -360,7 +360,9 @@ class Encoder {
     if (Reflect.ownKeys(object).length === written) return;
     const type = Object.prototype.toString.call(object).slice(8, -1);
     const listed = new Set<PropertyKey>(type === "Object" ? Object.keys(object) : []);
-    const last = String(Reflect.ownKeys(object).reverse().find((key) => !listed.has(key)));
+    const lost = Reflect.ownKeys(object).filter((key) => !listed.has(key) && !(this.#purpose !== "content" && isAnnotation(object, key)));
+    if (lost.length === 0 || (Array.isArray(object) && lost.length === written)) return;
+    const last = String(lost.at(-1));
     this.#lose(`of the type ${type}, whose property \`${last}\` would be lost`, "copy its data into a new one");
   }
 

@@ -1,4 +1,4 @@
-// Instances that keep data in private fields, where no encoder reaches it.
+// Data that no encoder reaches: private fields, and properties that are not enumerable.
 
 /** Only the source of a class shows that. */
 export function hasPrivateFields(object: object): boolean {
@@ -28,4 +28,16 @@ const USES_FIELD = /\.#[\w$]+(?![\w$(])/;
 function prototypesOf(object: object): object[] {
   const prototype = Object.getPrototypeOf(object) as object | null;
   return prototype === null || prototype === Object.prototype ? [] : [prototype, ...prototypesOf(prototype)];
+}
+
+/**
+ * Whether a property is not enumerable, and only accompanies the data of a plain object or an array, as the id of a request does. JSON
+ * ignores it too. A hidden method still counts, and so do the properties of an object that shows none.
+ */
+export function isAnnotation(object: object, key: PropertyKey): boolean {
+  const own = Object.getOwnPropertyDescriptor(object, key);
+  if (own === undefined || own.enumerable || typeof own.value === "function") return false;
+  if (Array.isArray(object)) return key !== "length";
+  const prototype = Reflect.getPrototypeOf(object);
+  return (prototype === null || prototype === Object.prototype) && Object.keys(object).length > 0;
 }

@@ -38,6 +38,22 @@ async function mostAtOnce(run: (work: () => Promise<void>, at: number) => Promis
 }
 
 export const CASES: Record<string, Case> = {
+  async "property that is not enumerable is left out, as in JSON"(name) {
+    const cache = new Cache(name);
+    const annotated = <T extends object>(data: T, value: unknown = "7") => Object.defineProperty(data, "_request_id", { value });
+    const warnings = await warningsOf(async () => {
+      await cache.getOrCompute("computed", () => annotated({ choices: annotated([1]) }));
+      await cache.set("set", annotated({ a: 1 }));
+      await cache.update("updated", () => annotated({ a: 1 }));
+    });
+    equal([await cache.getMany(["computed", "set", "updated"]), warnings], [[{ choices: [1] }, { a: 1 }, { a: 1 }], []]);
+    await warningsOf(async () => {
+      for (const value of [annotated({}), annotated({ a: 1 }, () => 1), annotated(new Map([[1, 2]]))]) await cache.getOrCompute("kept", () => value);
+    });
+    equal(await cache.exists("kept"), false);
+    await rejects(cache.get("key", { content: annotated({ a: 1 }) }), sdk.EncodeError, /_request_id/);
+  },
+
   async "values keep their types and the order of their properties"(name) {
     const cache = new Cache(name);
     const value = { text: "é", big: [2n ** 64n - 1n, -(2n ** 63n)], bytes: Uint8Array.of(1), map: new Map([[1, -0]]), a: new sdk.Tagged(1, 5) };
