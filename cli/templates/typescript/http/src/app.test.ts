@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
+import { ComputationFailedError } from "bellwether-guest";
 import { advance, reset, setOutage } from "bellwether-guest/testing";
 import { HTTPException } from "hono/http-exception";
 
@@ -11,6 +12,7 @@ const post = (body: string) => app.request("/counters/visits", { method: "POST",
 
 app.get("/missing", () => Promise.reject(new HTTPException(404)));
 app.get("/bug", () => Promise.reject(new TypeError("a bug")));
+app.get("/failed", () => Promise.reject(new ComputationFailedError("the source is down")));
 
 beforeEach(reset);
 
@@ -48,6 +50,11 @@ test("a bad body gives 400, and an outage 503", async (t) => {
   const response = await post('{"by": 1}');
   assert.equal(response.status, 503);
   assert.match(await response.text(), /unavailable/);
+});
+
+test("a computation that has failed for another caller gives 503", async (t) => {
+  t.mock.method(console, "error", () => undefined);
+  assert.equal((await app.request("/failed")).status, 503);
 });
 
 test("the large response can be cached", async () => {

@@ -29,6 +29,6 @@ export const app = new Hono()
       return c.newResponse(response.body, response);
     }
     console.error(error);
-    const mayRetry = error instanceof BellwetherError && (error.transient || error.name === "BusyError");
+    const mayRetry = error instanceof BellwetherError && (error.transient || ["BusyError", "ComputationFailedError"].includes(error.name));
     return mayRetry ? c.text(error.message, 503) : c.text("Internal Server Error", 500);
   });
