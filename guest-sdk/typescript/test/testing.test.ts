@@ -17,6 +17,8 @@ test("answer gets the request, and redirects are followed as in a component", as
   const response = await fetch("http://a.test/", { method: "POST", body: "event", headers: { authorization: "secret" } });
   assert.deepEqual([await response.text(), response.url, response.redirected], ["done", "http://b.test/", true]);
   assert.deepEqual(seen, [["POST", "http://a.test/", "secret", "event"], ["POST", "http://b.test/", null, "event"]]);
+  assert.equal((await fetch(new Request("http://a.test/"))).url, "http://b.test/");
+  assert.equal((await fetch(new Request("http://a.test/", { redirect: "manual" }))).status, 307);
   assert.equal((await fetch("http://a.test/", { redirect: "manual" })).status, 307);
   await assert.rejects(fetch("http://a.test/", { redirect: "error" }), TypeError);
 });

@@ -4,17 +4,36 @@ import { once } from "node:events";
 import { type IncomingMessage, type ServerResponse, createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
-import { gzipSync } from "node:zlib";
+import { brotliCompressSync, constants, createGzip, deflateRawSync, deflateSync, gzipSync } from "node:zlib";
+
+const ENCODED: Record<string, [string, Buffer]> = {
+  gzip: ["GZIP", gzipSync("text")],
+  deflate: ["deflate", deflateSync("text")],
+  raw: ["deflate", deflateRawSync("text")],
+  br: ["br", brotliCompressSync("text")],
+  archive: ["gzip", gzipSync(gzipSync("text"))],
+  large: ["gzip", gzipSync(Array.from({ length: 200_000 }, (_, at) => at).join())],
+  empty: ["gzip", Buffer.of()],
+  damaged: ["gzip", Buffer.from("this is no archive at all")],
+};
 
 const ROUTES: Record<string, (response: ServerResponse, detail: string, request: IncomingMessage, body: Buffer) => unknown> = {
   seen: (response, _, { method, url, headers }, body) => response.end(JSON.stringify({ method, url, headers, body: body.toString("latin1") })),
   status: (response, status) => response.writeHead(Number(status)).end("text"),
   headers: (response) => response.writeHead(200, "Fine", { "x-twice": ["1", "2"], "x-empty": "", "x-latin": "é", "set-cookie": ["a=1, b", "c=2"] }).end(),
-  archive: (response, encoding) => response.writeHead(200, encoding ? { "content-encoding": encoding } : {}).end(gzipSync("text")),
+  archive: (response) => response.end(gzipSync("text")),
+  encoded(response, name) {
+    if (name !== "live") return response.writeHead(200, { "content-encoding": ENCODED[name][0] }).end(ENCODED[name][1]);
+    const gzip = createGzip({ flush: constants.Z_SYNC_FLUSH });
+    gzip.pipe(response.writeHead(200, { "content-encoding": "gzip" }));
+    return gzip.write("first");
+  },
+  abroad: (response) => response.writeHead(302, { location: Buffer.from("/seen/é").toString("latin1") }).end(),
   cut(response, place) {
     if (place === "head") response.destroy();
     else response.writeHead(200, place === "length" ? { "content-length": 9 } : {}).write("half", () => setTimeout(() => response.destroy(), 20));
   },
+  open: (response) => response.write("a"),
   slow: (response) => response.write("a", () => setTimeout(() => response.end("b"), 100)),
   endless(response) {
     const timer = setInterval(() => response.write("a"), 10);
@@ -24,6 +43,9 @@ const ROUTES: Record<string, (response: ServerResponse, detail: string, request:
 
 export async function startServer(): Promise<{ url: string; stop(): void }> {
   const server = createServer(async (request, response) => {
+    // These do not wait for the body, and keep none of it.
+    if (request.url === "/duplex") return void request.pipe(response);
+    if (request.url === "/sink") return void request.resume().on("end", () => response.end("done"));
     const [route, body] = [request.url?.slice(1) ?? "", await buffer(request).catch(() => undefined)];
     if (body === undefined) return;
     const [name, detail] = route.split(/[/?]/);

@@ -42,7 +42,9 @@ export function repairBindings(source, features) {
     .replace(/(?<![\w$.]|new |await )Number\((arg\d+)\)/g, "Number(BigInt.asIntN(32, BigInt($1)))")
     // The bindings take the sign from a `u64` again.
     .replace(/function export_[\w$]+\(([^)]+)\) \{/g, (head, names) => head + String(names).split(", ").map(withSign).join(""))
-    .replace(/\bret = \$import_.*\);$/gm, (call) => call + withSign("ret"));
+    .replace(/\bret = \$import_.*\);$/gm, (call) => call + withSign("ret"))
+    // The bindings never free the copies of their arguments, so an upload would stay in the memory.
+    .replace(/\bret = \$import_wasi_(?:io|http)_.*$/gm, (call) => call + freeing(call));
   // The engine's own `fetch` would trap without a word.
   const canFetch = features.includes("http") || source.includes("wasi:http/outgoing-handler");
   const refusal = `contentGlobal.fetch = () => contentGlobal.Promise.reject(new contentGlobal.TypeError(${JSON.stringify(NO_HTTP)}));\n`;
@@ -67,6 +69,15 @@ function lowering(isSigned, bits) {
   const min = isSigned ? -(2n ** (bits - 1n)) : 0n;
   const [type, max] = [`"${isSigned ? "s" : "u"}${bits}"`, min + 2n ** bits - 1n];
   return bits === 64n ? `$lower64(${type}, ${min}n, ${max}n, ` : `$lower32(${type}, ${min}, ${max}, `;
+}
+
+/**
+ * The statements that free the bytes and texts of a call.
+ * @param {string} call
+ */
+function freeing(call) {
+  const pattern = /\$set(Authority|PathWithQuery)\(/.test(call) ? /(\w+_1), (\w+_2)/g : /\b(ptr\d+), (len\d+)/g;
+  return Array.from(call.matchAll(pattern), ([, address, size]) => ` if (${size} !== 0) $dealloc(${address}, ${size}, 1);`).join("");
 }
 
 /** @param {string} name */

@@ -1,12 +1,16 @@
 // What the `bundle.mjs` of a project gives jco. It runs under Node.js without a bundler, so its types are in comments.
 
+import console from "node:console";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { URL, fileURLToPath } from "node:url";
 
 import { findSetting } from "./added-imports.mjs";
+import { needingNode, replaceNodeModules } from "./node-modules.mjs";
 import { findFetch } from "./optional-http.mjs";
+import { packageOf } from "./packages.mjs";
 import { recordSourceLines } from "./source-lines.mjs";
+import { webBuildsForComponent } from "./web-builds.mjs";
 import { copyWit } from "./wit-copy.mjs";
 import { readTypes } from "./world.mjs";
 
@@ -15,9 +19,11 @@ export { testOptions } from "./tests.mjs";
 
 /**
  * The options of the bundler, for the world whose types `jco guest-types` has written into `types`. With `optionalHttp` and `cacheEngine`, the
- * component imports wasi:http only if its code uses it. That option also writes `build/wit`.
+ * component imports wasi:http only if its code uses it. That option also writes `build/wit`. `emptyModules` names modules of Node.js that a
+ * package imports and never calls.
+ * @param {{ optionalHttp?: boolean, emptyModules?: string[] }} options
  */
-export function bundleOptions({ optionalHttp = false } = {}) {
+export function bundleOptions({ optionalHttp = false, emptyModules = [] } = {}) {
   const { modules, world } = readTypes("types");
   const imports = (/** @type {string} */ name) => world.includes(`// import ${name}`);
   const hasEnvironment = imports("wasi:cli/environment@0.2.10");
@@ -37,12 +43,14 @@ export function bundleOptions({ optionalHttp = false } = {}) {
     external: [/^(bellwether|wasi):/, ...modules.keys()],
     resolve: { conditionNames: [...conditions.flat(), "import", "default"] },
     // The engine of the component knows numbers such as `200n`.
-    transform: { target: "es2022" },
+    transform: { target: "es2022", define: isStage ? {} : { "Intl.DateTimeFormat": "bellwetherIntl.DateTimeFormat" } },
     plugins: [
       // A stage has no timers and no requests.
       importFirst(fileURLToPath(new URL(`../engine/${isStage ? "crypto" : "index"}.ts`, import.meta.url))),
       !hasEnvironment && warnOfEnvironment(),
       optionalHttp && [findFetch(), copyWit()],
+      fitPackages(world, emptyModules),
+      warnOfTimeZones(),
       findSetting(),
       recordSourceLines(),
       keepBundle(resolve("build/component.js")),
@@ -64,6 +72,43 @@ function importFirst(path) {
     load(id) {
       const entry = id.slice(prefix.length, -".js".length);
       return id.startsWith(prefix) ? `import ${JSON.stringify(path)};\nexport * from ${JSON.stringify(entry)};` : null;
+    },
+  };
+}
+
+/**
+ * Adds the plugins for packages after those of the author, which may replace a module, and before that of jco.
+ * @param {string} world
+ * @param {string[]} emptyModules
+ */
+function fitPackages(world, emptyModules) {
+  return {
+    name: "bellwether-packages",
+    /** @type {(options: { plugins?: unknown, resolve?: { alias?: object } }) => object} */
+    options(options) {
+      const plugins = /** @type {({ name?: string } | null | undefined)[]} */ ([options.plugins].flat(Infinity));
+      const at = plugins.findIndex((plugin) => plugin?.name === "jco-node-builtins");
+      if (at < 0) return options;
+      const needsNode = needingNode(world, options.resolve?.alias ?? {});
+      plugins.splice(at, 0, webBuildsForComponent(needsNode, options.resolve), replaceNodeModules(needsNode, emptyModules));
+      return { ...options, plugins };
+    },
+  };
+}
+
+/** Other packages use time zones only now and then, so for those `engine/locales.ts` warns at the call. */
+function warnOfTimeZones() {
+  return {
+    name: "bellwether-time-zones",
+    /** @type {(options: unknown, bundle: Record<string, import("./optional-http.mjs").Output>) => void} */
+    generateBundle(_, bundle) {
+      const modules = Object.values(bundle).flatMap(({ modules = {} }) => Object.entries(modules));
+      if (modules.some(([id]) => packageOf(id)?.name.startsWith("@formatjs/"))) return;
+      const users = modules.flatMap(([id, { code }]) => (code?.includes("Intl.DateTimeFormat") ? [packageOf(id)?.name] : []));
+      for (const name of ["@date-fns/tz", "date-fns-tz"].filter((known) => users.includes(known))) {
+        const problem = `the package "${name}" needs Intl, which a component does not have, so a zone such as "Europe/Oslo" gives NaN`;
+        console.warn(`warning: ${problem}: give an offset such as "+02:00", or use a package with its own time zones, such as moment-timezone`);
+      }
     },
   };
 }

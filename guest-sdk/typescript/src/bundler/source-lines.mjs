@@ -6,6 +6,8 @@ import { basename, dirname, relative, resolve } from "node:path";
 import { cwd } from "node:process";
 import { format } from "node:util";
 
+import { isOfProject, packageOf } from "./packages.mjs";
+
 /**
  * @typedef {object} SourceLines
  * @property {string} bundle The name that the engine gives the bundle.
@@ -82,8 +84,20 @@ export function explainBuildErrors() {
     const [error] = parts;
     // The stack of jco itself would bury that of the sources.
     const text = error instanceof Error && error.message.startsWith("Failed to initialize") ? error.message : format(...parts);
-    print(withSourceLines(text, sourceLines).replace(`"${sourceLines.bundle}" does not export`, `${sourceLines.entry} does not export`));
+    const placed = withSourceLines(text, sourceLines).replace(`"${sourceLines.bundle}" does not export`, `${sourceLines.entry} does not export`);
+    print(placed + (text.startsWith("Failed to initialize") ? blamePackage(placed) : ""));
   };
+}
+
+/**
+ * Names the package that has missed a global of Node.js or of browsers at the top of a module.
+ * @param {string} report
+ */
+function blamePackage(report) {
+  const [, name, stack = ""] = /ReferenceError: (\S+) is not defined([^]*)/.exec(report) ?? [];
+  const place = Array.from(stack.matchAll(/@(\S+):\d+/g), ([, file]) => file).find(isOfProject);
+  const found = packageOf(place ?? "");
+  return found === undefined ? "" : `\nthe package "${found.name}" needs \`${name}\`, which a component does not have: choose a package for edge runtimes`;
 }
 
 /**

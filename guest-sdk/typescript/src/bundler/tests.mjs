@@ -3,6 +3,7 @@
 import { readdirSync } from "node:fs";
 import { URL, fileURLToPath } from "node:url";
 
+import { webBuildsForTests } from "./web-builds.mjs";
 import { readTypes, valuesOf } from "./world.mjs";
 
 const PREFIX = "\0bellwether-import:";
@@ -10,7 +11,8 @@ const PREFIX = "\0bellwether-import:";
 /** The options of rolldown for `src/*.test.ts`. Their failures name lines of the sources, and `answerImports` answers the imports of the world. */
 export function testOptions() {
   const input = readdirSync("src").flatMap((name) => (/^[^.].*\.test\.ts$/.test(name) ? [`src/${name}`] : []));
-  return { input, platform: "node", output: { dir: "build/tests", cleanDir: true, sourcemap: true }, plugins: [replaceImports(), setUp()] };
+  const plugins = [replaceImports(), setUp(), webBuildsForTests()];
+  return { input, platform: "node", output: { dir: "build/tests", cleanDir: true, sourcemap: true }, plugins };
 }
 
 function replaceImports() {

@@ -31,6 +31,8 @@ function repairCrypto(): void {
   const { subtle } = crypto;
   const [digest, sign, verify] = [subtle.digest.bind(subtle), subtle.sign.bind(subtle), subtle.verify.bind(subtle)];
   const importKey = subtle.importKey.bind(subtle) as ImportKey;
+  // `webcrypto` of node:crypto is a proxy, which the engine refuses as the object of a method.
+  Object.assign(Crypto.prototype, { getRandomValues: crypto.getRandomValues.bind(crypto), randomUUID: crypto.randomUUID.bind(crypto) });
   Object.assign(SubtleCrypto.prototype, {
     digest: async (algorithm: AlgorithmIdentifier, data: unknown) => digest(algorithm, fixed(data)),
     sign: async (algorithm: AlgorithmIdentifier, key: CryptoKey, data: unknown) => sign(optionsOf(algorithm), key, fixed(data)),

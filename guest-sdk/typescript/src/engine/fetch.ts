@@ -54,7 +54,9 @@ async function optionsOf(request: Request | undefined, given: RequestInit): Prom
   const content = (owner ? unusedBodyOf(owner) : own) ?? undefined;
   if (content !== undefined && /^(GET|HEAD)$/i.test(method)) throw new TypeError(`a ${method} request has no body: give a method such as "POST"`);
   const headers = headersFor(content, given.headers ?? request?.headers, owner);
+  // Some APIs refuse a request without these.
   if (!headers.has("accept")) headers.set("accept", "*/*");
+  if (!headers.has("user-agent")) headers.set("user-agent", "bellwether");
   if (content instanceof ReadableStream && (owner === undefined || hasStream(owner))) return { method, signal, headers, body: content };
   // Bytes can be sent again after a redirect.
   const body = content === undefined ? undefined : await encode(content, headers);

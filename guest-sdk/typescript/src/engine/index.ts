@@ -11,14 +11,18 @@ import { repairBuffer } from "./buffer";
 import { repairDecompression } from "./compression";
 import { replaceFetch } from "./fetch";
 import { IS_DEFAULT_ENGINE } from "./kind";
+import { warnOfLocales, watchTimeZones } from "./locales";
 import { repairMessages } from "./messages";
 import { provideProcessEnv } from "./settings";
 import { repairStreams } from "./streams";
 import { repairUrls } from "./url";
 
+watchTimeZones();
+
 if (IS_DEFAULT_ENGINE) {
   trackTimers();
   logStacks();
+  nameTypes();
   if (!("Intl" in globalThis)) warnOfLocales();
   repairMessages();
   repairBodies();
@@ -30,27 +34,19 @@ if (IS_DEFAULT_ENGINE) {
   provideProcessEnv();
 }
 
+/** Libraries such as axios know these types by `Object.prototype.toString`. */
+function nameTypes(): void {
+  const names = ["AbortController", "AbortSignal", "Blob", "File", "FormData", "Headers", "ReadableStream", "URL", "URLSearchParams"] as const;
+  for (const value of names) {
+    const { prototype } = globalThis[value];
+    if (!Object.hasOwn(prototype, Symbol.toStringTag)) Object.defineProperty(prototype, Symbol.toStringTag, { value, configurable: true });
+  }
+}
+
 /** The engine prints an error without its stack. */
 function logStacks(): void {
   for (const level of ["debug", "log", "info", "warn", "error"] as const) {
     const print = console[level].bind(console);
     console[level] = (...parts: unknown[]) => print(...parts.map((part) => (part instanceof Error ? reportOf(part) : part)));
-  }
-}
-
-/** Without `Intl`, these functions give another result than under Node.js, and no error. */
-function warnOfLocales(): void {
-  for (const { prototype } of [Number, BigInt, Date, String]) {
-    const methods = prototype as unknown as Record<string, (...args: unknown[]) => unknown>;
-    for (const name of ["toLocaleString", "toLocaleDateString", "toLocaleTimeString", "localeCompare"]) {
-      const original = Object.hasOwn(methods, name) ? methods[name] : undefined;
-      if (original === undefined) continue;
-      let hasWarned = false;
-      methods[name] = function (...args) {
-        if (!hasWarned) console.warn(`\`${name}\` ignores locales and options, because a component has no Intl: use a library for them`);
-        hasWarned = true;
-        return original.apply(this, args);
-      };
-    }
   }
 }

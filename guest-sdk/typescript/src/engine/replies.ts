@@ -76,7 +76,7 @@ function decoding(exchange: Exchange, format: CompressionFormat): Read {
 /** Released programs had to decode replies themselves. Their `DecompressionStream` is skipped, unless the content is itself an archive. */
 function skipSecondDecoding(body: Body, exchange: Exchange): void {
   const pipeThrough = body.pipeThrough.bind(body);
-  const value = (step: ReadableWritablePair, options?: StreamPipeOptions) => {
+  const value = (step: ReadableWritablePair<unknown, BufferSource>, options?: StreamPipeOptions) => {
     if (!(step instanceof DecompressionStream)) return pipeThrough(step, options);
     const reader = body.getReader();
     const choose = ([first, second]: Uint8Array) => (first === 0x1f && second === 0x8b ? step : undefined);

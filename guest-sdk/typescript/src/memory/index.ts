@@ -18,6 +18,6 @@ export const host: Host = {
   sleep,
   passesNegatives: () => true,
   setting: (name) => store.settings.get(name) ?? (Object.hasOwn(process.env, name) ? process.env[name] : undefined),
-  howToSet: (name) => `give it with \`setSetting("${name}", value)\` in a test, and with \`--config-value\` or \`--env\` in a component`,
+  howToSet: (name) => `give it with \`setSetting("${name}", value)\` in a test, and in \`config\` of the guest's table for a component`,
   computing: new AsyncLocalStorage(),
 };

@@ -56,6 +56,15 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
     return new Response(outcomeOf(() => (compareSeeds(name, first, count), "passed")));
   },
   load: async (_, request) => new Response(await fetch(await request.text()).then(({ status }) => `${status}`, String)),
+  forward: async (_, request) => fetch(new Request(String(request.headers.get("x-target")), request)),
+  async crowd(_, request) {
+    const [target, open] = [await request.text(), [] as Response[]];
+    const refusal = await (async () => {
+      while (open.length < 600) open.push(await fetch(target));
+    })().catch(String);
+    await open[0].body?.cancel();
+    return new Response(`${refusal} ${(await fetch(target)).status}`);
+  },
   async reject() {
     void Promise.reject(new Error("nobody awaits this"));
     await sleep(1);

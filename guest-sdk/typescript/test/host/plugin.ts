@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawnSync } from "node:child_process";
 import { verify } from "node:crypto";
-import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { before, test } from "node:test";
 import { promisify } from "node:util";
 
@@ -17,9 +17,9 @@ const cwd = "build/plugin";
 const given = makeGiven("");
 let built = "";
 
-function build(source: string, out: string): string {
+function build(): string {
   const options = ["--bundle-config", "bundle.mjs", "--wit", "../../host/plugin.wit", "--disable", "fetch-event"];
-  return execFileSync("jco", ["componentize", `../../host/${source}`, ...options, "--out", out], { cwd, encoding: "utf8" });
+  return execFileSync("jco", ["componentize", "../../host/plugin-component.ts", ...options, "--out", "plugin.wasm"], { cwd, encoding: "utf8" });
 }
 
 function call(text: string): string {
@@ -32,7 +32,7 @@ before(() => {
   mkdirSync(cwd, { recursive: true });
   writeFileSync(`${cwd}/given.json`, JSON.stringify(given));
   copyFileSync("build/1.3.0/bundle.mjs", `${cwd}/bundle.mjs`);
-  built = build("plugin-component.ts", "plugin.wasm");
+  built = build();
 });
 
 test("integers keep their signs in both directions", () => {
@@ -78,14 +78,33 @@ test(HOST_DIFFERENCES.noHttp, async (t) => {
   assert.match(call(`load("${web.url}")`), /`fetch` needs wasi:http.*remove `--disable http`/);
 });
 
-test("plugin imports wasi:http only if it names `fetch`, and then sends", async (t) => {
-  build("sender.ts", "sender.wasm");
-  const importsHttp = (component: string) => execFileSync("jco", ["wit", component], { cwd, encoding: "utf8" }).includes("import wasi:http/");
-  assert.deepEqual(["plugin.wasm", "sender.wasm"].map(importsHttp), [false, true]);
-  const web = await startServer();
-  t.after(web.stop);
-  // The server is in this process, so the call must not block.
-  const command = ["call", "sender.wasm", `load("${web.url}/echo")`, "--store", "memory:", "--allow", new URL(web.url).host];
-  const { stdout } = await promisify(execFile)(process.env.BELLWETHER ?? "bellwether", command, { cwd });
-  assert.equal(stdout.trim(), 'ok("200")');
+test("new plugin", async (t) => {
+  const [folder, root] = ["build/sender", "../../.."];
+  cpSync(`${root}/cli/templates/wit/plugin`, `${folder}/wit`, { recursive: true });
+  cpSync(`${root}/wit/sync`, `${folder}/wit/deps/sync`, { recursive: true });
+  writeFileSync(`${folder}/bundle.mjs`, readFileSync(`${cwd}/bundle.mjs`, "utf8").replace("optionalHttp: true", '$&, emptyModules: ["os"]'));
+  const jco = (line: string) => promisify(execFile)("jco", line.split(" "), { cwd: folder });
+  await jco("guest-types wit --out-dir types");
+  const { stderr } = await jco("componentize ../../host/sender.ts --bundle-config bundle.mjs --wit build/wit --disable fetch-event -o sender.wasm");
+  // The server is in this process, so a call must not block.
+  async function greet(order: string, ...options: string[]): Promise<string> {
+    const command = ["call", "sender.wasm", `greet("${order}")`, "--store", "memory:", ...options];
+    return (await promisify(execFile)(process.env.BELLWETHER ?? "bellwether", command, { cwd: folder })).stdout.trim();
+  }
+  await t.test("imports wasi:http only if it names `fetch`, and then says why a request has failed", async (t) => {
+    const importsHttp = async (component: string) => (await jco(`wit ${component}`)).stdout.includes("import wasi:http/");
+    assert.deepEqual([await importsHttp("../plugin/plugin.wasm"), await importsHttp("sender.wasm")], [false, true]);
+    const web = await startServer();
+    t.after(web.stop);
+    assert.equal(await greet(`${web.url}/echo`, "--allow", new URL(web.url).host), 'ok("200")');
+    await assert.rejects(greet(`${web.url}/echo`), /denied: give `--allow/);
+  });
+  await t.test("gets a setting from `--env`", async () => {
+    assert.deepEqual([await greet("setting"), await greet("setting", "--env", "MODE=test")], ['ok("live")', 'ok("test")']);
+  });
+  await t.test("does without the modules of Node.js that are dropped, empty or optional", async () => {
+    assert.match(stderr, /^warning: \S*sender\.ts needs node:net, which a component does not have: use `fetch`.*\n$/);
+    assert.match(await greet("optional"), /^ok\("Error: .*needs node:net/);
+    assert.equal(await greet("others"), 'ok("undefined,function")');
+  });
 });

@@ -159,7 +159,16 @@ test(HOST_DIFFERENCES.allowedHosts, async (t) => {
   const other = await startServer();
   t.after(other.stop);
   assert.equal(await post("/load", `${web.url}/echo`), "200");
-  assert.match(await post("/load", `${other.url}/echo`), /Error/);
+  assert.match(await post("/load", `${other.url}/echo`), IS_RELEASED ? /Error/ : new RegExp(`TypeError: .*denied: give .--allow ${new URL(other.url).host}`));
+});
+
+test("handler that passes a request on leaves a redirect to its client, and sends a body that fits its headers", async () => {
+  const forward = (route: string) => fetch(`${url}/forward`, { headers: { "x-target": web.url + route }, redirect: "manual" });
+  assert.deepEqual([(await forward("/302")).status, await (await forward("/encoded/gzip")).text()], [302, "text"]);
+});
+
+test("limit of open requests is named, and a cancelled reply frees its place", { skip: IS_RELEASED }, async () => {
+  assert.match(await post("/crowd", `${web.url}/open`), /^TypeError: .*512 open requests.*raise `memory`.* 200$/);
 });
 
 test(HOST_DIFFERENCES.rejection, async () => {
@@ -258,7 +267,7 @@ test("settings arrive, or an error says why not", async () => {
   );
   if (IS_RELEASED) return assert.match(currency[0], /InvalidError: .*CURRENCY.*bundle\.mjs/);
   assert.deepEqual([currency, both, absent.slice(1)], [["NOK", "NOK", "NOK"], ["config", "config", "env"], [null, null]]);
-  assert.match(absent[0], /InvalidError: .*`--config-value ABSENT=VALUE` or `--env ABSENT=VALUE`/);
+  assert.match(absent[0], /InvalidError: .*`config` in the guest's table.*all guests with `--config-value ABSENT=VALUE` or `--env ABSENT=VALUE`/);
   assert.match(early[1], /InvalidError: .*EARLY is read while the component is built/);
   assert.match(built, /warning: process\.env\.EARLY/);
   await logged(/process\.env\.EARLY was read while the component was built/);

@@ -1,8 +1,19 @@
-// A component for `plugin.wit` that sends a request.
+// A component for the world of a new plugin. It sends a request, and imports modules of Node.js.
 
-import { withErrorText } from "../../src/exports";
+import { readFileSync } from "node:fs";
+import * as os from "node:os";
+import process from "node:process";
 
-export * from "./integers";
+import { setting, withErrorText } from "../../src/index";
 
-export const load = withErrorText(async (url: string) => String((await fetch(url)).status));
-export const [outcome, report] = [String, String];
+/** The bundler drops this. */
+const unused = () => readFileSync("prices");
+void unused;
+
+const ORDERS: Record<string, () => unknown> = {
+  setting: () => setting("MODE", "live"),
+  optional: () => import("node:net").then(() => "loaded", String),
+  others: () => [typeof os.hostname, typeof process.nextTick],
+};
+
+export const greet = withErrorText(async (order: string) => String(order in ORDERS ? await ORDERS[order]() : (await fetch(order)).status));

@@ -8,7 +8,7 @@ import { ECDSA, RSA } from "./crypto";
 import { compress, decompress } from "./streams";
 
 const { subtle } = crypto;
-const sentHeaders = async (server: string, headers = {}) => (await (await fetch(`${server}/seen`, { headers })).json()).headers;
+const sentHeaders = async (server: string) => (await (await fetch(`${server}/seen`)).json()).headers;
 
 /** Calls, each with its outcome in a component. Under Node.js, each has to have another. */
 export const DIFFERENCES: Record<string, [Call, unknown][]> = {
@@ -46,25 +46,22 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [() => typeof createHash("md5"), "throws Error"],
     [() => randomBytes(65_537).length, "throws QuotaExceededError"],
   ],
-  "Errors have other messages. Some have other classes, as for a bad key, a bad header, or in `atob` and `btoa`.": [
+  "Errors have other messages. Some have other classes, as for a bad key, or in `atob` and `btoa`.": [
     [({ rsa }) => subtle.importKey("jwk", rsa.publicJwk, RSA, false, ["sign"]), "throws DataError"],
-    [({ server }) => sentHeaders(server, { a: "\x01" }), "throws Error"],
     [() => atob("-"), "throws RangeError"],
     [() => btoa("€"), "throws RangeError"],
   ],
-  "`fetch` follows no redirects of a `Request` object.": [[async ({ server }) => (await fetch(new Request(`${server}/301`))).status, 301]],
-  "`fetch` adds no `accept`, `accept-encoding` or `user-agent`, and does not decompress a response.": [
-    [async ({ server }) => Object.keys(await sentHeaders(server)), ["host"]],
-    [async ({ server }) => (await (await fetch(`${server}/archive/gzip`)).arrayBuffer()).byteLength, 24],
+  "`fetch` adds no `accept-encoding`, and does not decode `br`. A decoded response has no `content-encoding` and no `content-length`.": [
+    [async ({ server }) => "accept-encoding" in (await sentHeaders(server)), false],
+    [async ({ server }) => (await (await fetch(`${server}/encoded/br`)).text()) === "text", false],
+    [async ({ server }) => (await fetch(`${server}/encoded/gzip`)).headers.has("content-encoding"), false],
+    [async ({ server }) => new Response((await fetch(`${server}/encoded/gzip`)).body?.pipeThrough(new DecompressionStream("gzip"))).text(), "text"],
   ],
   "`fetch` ignores `integrity`, and throws for a `data:` URL.": [
     [async ({ server }) => (await fetch(`${server}/echo`, { integrity: "sha256-AAAA" })).status, 200],
     [() => fetch("data:,a"), "throws TypeError"],
   ],
-  "A fetched `statusText` is the usual one of its status. The response to HEAD has an empty body, not `null`.": [
-    [async ({ server }) => (await fetch(`${server}/headers`)).statusText, "OK"],
-    [async ({ server }) => (await fetch(`${server}/headers`, { method: "HEAD" })).body === null, false],
-  ],
+  "A fetched `statusText` is the usual one of its status.": [[async ({ server }) => (await fetch(`${server}/headers`)).statusText, "OK"]],
   "A request has no header `host` or `connection`. A new request or response has a `content-length`.": [
     [({ server }) => [...new Request(server, { headers: { host: "a", connection: "close" } }).headers], []],
     [() => new Response("abc").headers.get("content-length"), "3"],

@@ -55,6 +55,7 @@ export const FETCH_CALLS: Calls = {
         { connection: "close" },
         { "x-a": "€" },
         { "x-a": "a\nb" },
+        { "x-a": "\x01" },
         [
           ["x-a", "1"],
           ["X-a", "2"],
@@ -103,9 +104,12 @@ export const FETCH_CALLS: Calls = {
       () => fetch(server.replace("http", "ftp")),
       () => fetch(server.replace("http", "httpx")),
       () => seen(`${server}/seen`, { body: "a" }),
+      () => fetch(server.replace("//", "//ann:secret@")),
+      () => fetch(server, { redirect: "never" as "error" }),
+      () => seen(`${server}/seen`, posting(streamOf(utf8("abc")), { headers: { "content-length": "4" } })),
     ),
   "fetch receives a status": ({ server }) =>
-    each([200, 204, 304, 404, 503], async (status) => {
+    each([200, 204, 304, 404, 429, 451, 503, 511], async (status) => {
       const response = await fetch(`${server}/status/${status}#part`);
       return [
         response.status,
@@ -150,6 +154,64 @@ export const FETCH_CALLS: Calls = {
     const reader = ((await fetch(`${server}/slow`)).body as ReadableStream).getReader();
     await reader.read();
     return [(await Promise.all([reader.read(), delay(1).then(() => reader.cancel())]))[0].done, await delay(150)];
+  },
+  "fetch follows the redirects of a Request": ({ server }) =>
+    each<() => Request>(
+      [
+        () => new Request(`${server}/302`, posting("text")),
+        () => new Request(`${server}/307`, posting("text")).clone(),
+        () => new Request(new Request(`${server}/308`, posting(new URLSearchParams("a=1"))), { method: "PUT" }),
+        () => new Request(`${server}/307`, posting(streamOf(utf8("text")))).clone(),
+        () => new Request(`${server}/303`, posting(streamOf(utf8("text")))),
+        () => new Request(new Request(`${server}/301`, { redirect: "manual" }).clone()),
+        () => new Request(`${server}/301`, new Request(server, { redirect: "error" })),
+      ],
+      async (make) => {
+        const request = make();
+        const response = await fetch(request);
+        return [request.redirect, response.status, response.redirected, response.url, await response.text()];
+      },
+    ),
+  "fetch follows a location in UTF-8": ({ server }) => seen(`${server}/abroad`),
+  "fetch receives an unusual status, and no body for HEAD": async ({ server }) => [
+    (await fetch(`${server}/status/999`)).clone().status,
+    (await fetch(`${server}/encoded/gzip`, { method: "HEAD" })).body,
+  ],
+  "fetch decodes a response": ({ server }) =>
+    each(["gzip", "deflate", "raw", "archive", "large", "empty", "damaged"], async (name) => digestOf(await fetch(`${server}/encoded/${name}`))),
+  "fetch decodes an archive only once": async ({ server }) =>
+    new Response((await fetch(`${server}/encoded/archive`)).body?.pipeThrough(new DecompressionStream("gzip"))).text(),
+  async "fetch decodes a live response, which can be aborted"({ server }) {
+    const control = new AbortController();
+    const reader = ((await fetch(`${server}/encoded/live`, { signal: control.signal })).body as ReadableStream).getReader();
+    const first = await reader.read();
+    setTimeout(() => control.abort(), 5);
+    return [first, await outcomes(() => reader.read())];
+  },
+  async "fetch receives during its upload"({ server }) {
+    const { readable, writable } = new TransformStream();
+    const writer = writable.getWriter();
+    void writer.write(utf8("first"));
+    const reader = ((await fetch(`${server}/duplex`, posting(readable))).body as ReadableStream).getReader();
+    return [await reader.read(), await writer.write(utf8("second")), await reader.read(), await writer.close(), await reader.read()];
+  },
+  async "fetch sends more than a component's memory"({ server }) {
+    let left = 300;
+    const body = new ReadableStream({ pull: (stream) => (left-- > 0 ? stream.enqueue(new Uint8Array(1 << 20)) : stream.close()) });
+    return (await fetch(`${server}/sink`, posting(body))).text();
+  },
+  async "fetch lets timers, blobs and other requests go on"({ server }) {
+    const [control, order] = [new AbortController(), [] as unknown[]];
+    const waiting = fetch(`${server}/never`, { signal: control.signal }).catch(({ name }) => order.push(name));
+    order.push(await delay(5), (await chunksOf(new Blob([counting(100_000)]).stream())).length > 0);
+    order.push(await Promise.all(Array.from({ length: 50 }, async (_, at) => (await fetch(`${server}/echo`, posting(String(at)))).text())));
+    control.abort();
+    return waiting.then(() => order);
+  },
+  async "fetch is aborted before its body is read"({ server }) {
+    const control = new AbortController();
+    const response = await fetch(`${server}/echo`, { signal: control.signal });
+    return outcomes(() => (control.abort(), response.text()));
   },
   "fetch is aborted before the response": ({ server }) =>
     outcomes(

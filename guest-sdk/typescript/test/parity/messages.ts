@@ -6,6 +6,10 @@ const SHOP = "http://shop.example/";
 const MAKERS = [(body: BodyInit) => new Response(body), (body: BodyInit) => new Request(SHOP, { method: "POST", body })];
 
 export const MESSAGE_CALLS: Calls = {
+  "types of the web have their names": () =>
+    [new URL("http://a"), new URLSearchParams(), new Headers(), new FormData(), new File([], "a"), new ReadableStream()].map((value) =>
+      Object.prototype.toString.call(value),
+    ),
   "body of each kind has its bytes and its type"({ pause }) {
     const messages = MAKERS.flatMap((make) => [...views(), "é", "", new Blob(["a"], { type: "a/b" })].map(make));
     pause();

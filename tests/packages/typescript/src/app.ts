@@ -1,0 +1,17 @@
+import { TZDate } from "@date-fns/tz";
+import { Hono } from "hono";
+
+import { CALLS } from "./calls";
+import { RELAYS, bills } from "./relays";
+
+export const app = new Hono()
+  .post("/call", async (c) => {
+    const { name, server } = await c.req.json();
+    return Response.json(await CALLS[name]?.(server));
+  })
+  .post("/relay", async (c) => {
+    const { name, server, customer } = await c.req.json();
+    return RELAYS[name]?.(server, customer, c) ?? c.notFound();
+  })
+  .post("/bills", async (c) => Response.json(await bills.getMany(await c.req.json())))
+  .post("/hours", async (c) => c.text(String(new TZDate(0, await c.req.json()).getHours())));
