@@ -136,6 +136,7 @@ pub(crate) struct Options {
 const EXAMPLES: &str = "\
 Examples:
   bellwether serve app.wasm --listen 0.0.0.0:8080 --store redis://127.0.0.1:6379
+  bellwether serve app.wasm --disconnect-grace 10s   a handler can finish after its client has left
   bellwether serve app.wasm --reuse 1000             an instance serves up to 1000 requests
   bellwether serve app.wasm --watch --access-log
   bellwether serve shop --config bellwether.toml     as [guests.shop] says
