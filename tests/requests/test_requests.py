@@ -54,7 +54,7 @@ BUILDS = {
         cargo build --quiet --target wasm32-wasip2
         cp "${CARGO_TARGET_DIR:-target}/wasm32-wasip2/debug/$(basename "$PWD" | tr - _).wasm" "$(basename "$PWD").wasm"
     """,
-    "python": "printf 'requests\\nhttpx\\n' >>requirements.txt; sh build.sh",
+    "python": "printf 'requests\\nhttpx\\nhttpx2\\npyjwt\\npymysql\\n' >>requirements.txt; sh build.sh",
     "typescript": "rm -f src/greeting*; npm run build; npx rolldown src/reference.ts --platform node --file build/reference.mjs",
 }
 

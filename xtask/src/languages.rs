@@ -9,7 +9,7 @@ use xshell::cmd;
 use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::templates::{self, C, KINDS, Language, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
-use crate::{sdks, stages, test_programs, toolchain};
+use crate::{libraries, sdks, stages, test_programs, toolchain};
 
 /// Tests, builds and checks the components that `bellwether new` creates, and the SDKs for Python and TypeScript.
 ///
@@ -37,9 +37,12 @@ pub(crate) fn check(steps: &Steps, plan: &Plan, options: &Options) -> Result<()>
         };
         let compiled = run(steps, &[Check::RustComponents, Check::CComponents]);
         // Cargo uses all cores, but the tools of these two languages mostly use one.
-        let interpreted = [[Check::Python, Check::PythonComponents], [Check::Typescript, Check::TypescriptComponents]];
+        let interpreted = [
+            [Check::Python, Check::PythonComponents, Check::PythonPackages],
+            [Check::Typescript, Check::TypescriptComponents, Check::TypescriptPackages],
+        ];
         let interpreted = all(steps.side_by_side(interpreted, |steps, checks| run(steps, &checks)));
-        all([compiled, interpreted, run(steps, &[Check::ThreeLanguages])])
+        all([compiled, interpreted, run(steps, &[Check::ThreeLanguages, Check::Requests])])
     })
 }
 
@@ -80,6 +83,9 @@ fn check_one(steps: &Steps, check: Check, program: &Path, options: &Options) -> 
         Check::Typescript => all([first(&TYPESCRIPT), sdks::typescript_in_memory(steps)]),
         Check::TypescriptComponents => all([further(&TYPESCRIPT), mistakes(&TYPESCRIPT), sdks::typescript_on_host(steps)]),
         Check::ThreeLanguages => sdks::check_together(steps, program),
+        Check::Requests => all([RUST, PYTHON, TYPESCRIPT].iter().map(|language| libraries::requests(steps, program, language))),
+        Check::PythonPackages => libraries::python_packages(steps, program),
+        Check::TypescriptPackages => libraries::typescript_packages(steps, program),
         other => anyhow::bail!("{other} is no check of a language"),
     }
 }

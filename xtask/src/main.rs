@@ -17,6 +17,7 @@ mod dependencies;
 mod deploy;
 mod fuzz;
 mod languages;
+mod libraries;
 mod linked_workspace;
 mod lint;
 mod os;

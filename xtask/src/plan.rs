@@ -34,6 +34,12 @@ pub(crate) enum Check {
     CComponents,
     /// Guests in Rust, Python and TypeScript share one Redis.
     ThreeLanguages,
+    /// One table of HTTP requests that fail or end early, with each SDK and its reference.
+    Requests,
+    /// Common packages for Python in a component, against CPython. The first run compiles their extensions.
+    PythonPackages,
+    /// Common packages for TypeScript in a component, against Node.js.
+    TypescriptPackages,
     /// The connector example in each language, with two processes on a cluster.
     Connector,
     /// All single faults of the search, and more pairs.
@@ -114,6 +120,11 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["guest-sdk/typescript/", "cli/templates/typescript/"], &[TypescriptComponents, ThreeLanguages, PackedPackages]),
         (&["examples/connector/", "guest-sdk/", "cli/templates/", "cli/src/new/", "host/src/runtime/http/"], &[Connector]),
         (&["cli/templates/c/"], &[CComponents]),
+        (&["tests/requests/", "guest-sdk/", "host/src/runtime/http/"], &[Requests]),
+        (&["tests/packages/python/", "guest-sdk/python/", "cli/templates/python/", "host/src/runtime/http/"], &[PythonPackages]),
+        (&["tests/packages/typescript/", "guest-sdk/typescript/", "cli/templates/typescript/"], &[TypescriptPackages]),
+        (&["host/src/runtime/http/", "docs/reference/typescript-packages.md"], &[TypescriptPackages]),
+        (&["docs/reference/python-packages.md"], &[PythonPackages]),
         // New projects in Rust have a copy of the library for their tests.
         (&["host/"], &[RustComponents]),
         (

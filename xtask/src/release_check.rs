@@ -115,6 +115,9 @@ fn work_of(check: Check) -> Work {
         | Check::TypescriptComponents
         | Check::RustComponents
         | Check::CComponents
+        | Check::Requests
+        | Check::PythonPackages
+        | Check::TypescriptPackages
         | Check::ThreeLanguages => Work::Language,
         Check::ReleasedApplications => Work::Alone(compatibility::applications),
         Check::ReleasedTests => Work::Alone(|steps| released_tests::run(steps, &released_tests::Options::default())),

@@ -46,10 +46,7 @@ pub(crate) fn mistakes(steps: &Steps, program: &Path, language: &Language) -> Re
         return Ok(());
     }
     let checked = language.step(steps, &title, || {
-        // The languages are checked side by side, so each has its own pytest.
-        let venv = steps.target().join(format!("mistakes-{name}"));
-        cmd!(shell, "python3 -m venv {venv}").run()?;
-        cmd!(shell, "{venv}/bin/pip install --quiet --disable-pip-version-check pytest").run()?;
+        let venv = install_pytest(steps, language)?;
         let _project = shell.push_env("PLUGIN", language.create(steps, program, "plugin")?);
         let _language = shell.push_env("PLUGIN_LANGUAGE", name);
         let table = (name != templates::C.name).then_some("tests/languages/test_mistakes.py");
@@ -64,7 +61,13 @@ pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
     let checked = PYTHON.step(steps, "the SDK for Python in memory", || {
         let (shell, venv) = (steps.shell(), install_python(steps)?);
         let _there = shell.push_dir(PYTHON_SDK);
-        let sources = [".", "../../tests/languages", "../../tests/tests/all/cache_encryption"];
+        let sources = [
+            ".",
+            "../../tests/languages",
+            "../../tests/packages",
+            "../../tests/requests",
+            "../../tests/tests/all/cache_encryption",
+        ];
         cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
         cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
         cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
@@ -109,7 +112,15 @@ fn install_python(steps: &Steps) -> Result<PathBuf> {
     Ok(venv)
 }
 
-fn pytest(steps: &Steps, venv: &Path, args: &[&str]) -> Result<()> {
+/// Returns a virtual environment with pytest. The languages are checked side by side, so each has its own.
+pub(crate) fn install_pytest(steps: &Steps, language: &Language) -> Result<PathBuf> {
+    let (shell, venv) = (steps.shell(), steps.target().join(format!("pytest-{}", language.name)));
+    cmd!(shell, "python3 -m venv {venv}").run()?;
+    cmd!(shell, "{venv}/bin/pip install --quiet --disable-pip-version-check pytest").run()?;
+    Ok(venv)
+}
+
+pub(crate) fn pytest(steps: &Steps, venv: &Path, args: &[&str]) -> Result<()> {
     let pytest = cmd!(steps.shell(), "{venv}/bin/pytest --quiet -p no:cacheprovider {args...}");
     Ok(pytest.env(NO_BYTECODE, "1").env("HYPOTHESIS_STORAGE_DIRECTORY", venv.join("hypothesis")).run()?)
 }
@@ -120,8 +131,9 @@ const PYTHON_HOST_TESTS: &str = "tests/test_host.py";
 /// New files beside the sources would have cargo build the program again.
 const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 
-/// The tests generate values, and serve an application of Flask.
-const PYTHON_TEST_TOOLS: [&str; 2] = ["hypothesis==6.179.0", "flask>=3.1,<4"];
+/// The tests generate values, serve an application of Flask, send requests with the usual clients, and store openai's models.
+const PYTHON_TEST_TOOLS: [&str; 6] =
+    ["hypothesis==6.179.0", "flask>=3.1,<4", "requests==2.34.2", "httpx==0.29.0", "openai==3.77.0", "pydantic==2.14.4"];
 
 const INSTALL_TYPESCRIPT: &str = "cd guest-sdk/typescript
     npm install --no-audit --no-fund --no-package-lock

@@ -147,7 +147,12 @@ impl Language {
 
     /// Creates a project and installs its packages, unless an earlier step of this run has done so. Returns its folder.
     pub(crate) fn create(&self, steps: &Steps, program: &Path, kind: &str) -> Result<PathBuf> {
-        let (Self { name, install, .. }, shell, project) = (self, steps.shell(), self.project(steps, kind));
+        self.create_for(steps, program, kind, kind)
+    }
+
+    /// The same for a check that changes the project, and so shares it with no other.
+    pub(crate) fn create_for(&self, steps: &Steps, program: &Path, kind: &str, check: &str) -> Result<PathBuf> {
+        let (Self { name, install, .. }, shell, project) = (self, steps.shell(), self.project(steps, check));
         if !project.exists() {
             cmd!(shell, "{program} new {kind} {project} --language {name}").quiet().ignore_stdout().run()?;
             let _there = shell.push_dir(&project);
