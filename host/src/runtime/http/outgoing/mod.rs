@@ -8,7 +8,7 @@ use http::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION};
 use http::{Method, Request, Response, Uri};
 use http_body_util::BodyExt as _;
 use hyper_util::client::legacy::connect::capture_connection;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
@@ -167,30 +167,25 @@ async fn attempt(
     let guard = UploadGuard::new(upload.clone(), connection.clone());
     // This includes TLS, because a server can accept a connection and never begin it.
     let connecting = async { drop(connection.wait_for_connection_metadata().await) };
-    let mut answer = tokio::select! {
+    let answer = tokio::select! {
         biased;
         answer = &mut response => Some(answer),
         connected = timeout(options.connect_timeout.unwrap_or(TIMEOUT), connecting) => connected.map(|()| None).map_err(|_| Error::ConnectionTimeout)?,
     };
     // The time of an upload that makes progress does not count.
-    let connected = Instant::now();
-    let due = || after(upload.waits_since(connected), options.first_byte_timeout.unwrap_or(TIMEOUT));
-    let response = loop {
-        if let Some(answer) = answer {
-            break answer.map_err(|why| failure::code(&why))?;
-        }
-        answer = tokio::select! {
+    let (connected, patience) = (Instant::now(), options.first_byte_timeout.unwrap_or(TIMEOUT));
+    let answer = match answer {
+        Some(answer) => answer,
+        None => tokio::select! {
             biased;
-            answer = &mut response => Some(answer),
-            () = sleep_until(due()) => None,
-        };
-        if answer.is_none() && due() <= Instant::now() {
-            return Err(Error::ConnectionReadTimeout);
-        }
+            answer = &mut response => answer,
+            () = upload.stalled(connected, patience) => return Err(Error::ConnectionReadTimeout),
+        },
     };
-    let first_byte = options.first_byte_timeout.map(|_| due());
+    let response = answer.map_err(|why| failure::code(&why))?;
+    let first_byte = options.first_byte_timeout.map(|time| after(upload.waits_since(connected), time));
     let response = response.map(|body| body.map_err(|why| failure::code_of_body(&why)).boxed_unsync());
-    let response = ReadAhead::start(response, guard, open);
+    let response = ReadAhead::start(response, guard, open, options.first_byte_timeout);
     Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(open), first_byte, options.between_bytes_timeout)))
 }
 

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::Response;
@@ -58,25 +59,37 @@ impl Arrival {
 }
 
 impl ReadAhead {
-    pub(super) fn start(response: Response<WasiBody>, mut upload: UploadGuard, request: &Arc<OpenRequest>) -> Response<Self> {
+    /// `upload_timeout` bounds a stall of the upload until the guest reads the reply, which has timeouts of its own.
+    pub(super) fn start(
+        response: Response<WasiBody>,
+        mut upload: UploadGuard,
+        request: &Arc<OpenRequest>,
+        upload_timeout: Option<Duration>,
+    ) -> Response<Self> {
         upload.on_head(&response);
         let (mut head, body) = response.into_parts();
         let (is_empty, may_fit) = (body.is_end_stream(), body.size_hint().lower() <= MAX_AHEAD as u64);
-        let mut reply = Reply {
+        let reply = Arc::new(Mutex::new(Reply {
             ahead: BytesMut::new(),
             last: None,
             rest: Some(body),
             has_reader: false,
-            upload: Some(upload),
+            upload: None,
             request: Arc::downgrade(request),
             is_complete: false,
-        };
-        if is_empty {
-            reply.end();
-            reply.report();
-        }
-        let reply = Arc::new(Mutex::new(reply));
+        }));
         let shared = Arc::downgrade(&reply);
+        let mut state = lock(&reply);
+        if let Some(time) = upload_timeout {
+            let shared = shared.clone();
+            upload.end_at_a_stall(time, move || shared.upgrade().is_none_or(|reply| lock(&reply).time_out_if_unread()));
+        }
+        state.upload = Some(upload);
+        if is_empty {
+            state.end();
+            state.report();
+        }
+        drop(state);
         head.extensions.insert(Arrival(shared.clone()));
         let reading = poll_fn(move |cx| shared.upgrade().map_or(Poll::Ready(()), |reply| lock(&reply).read_ahead(cx)));
         let task = (may_fit && !is_empty).then(|| AbortOnDropHandle::new(tokio::spawn(reading)));
@@ -111,6 +124,13 @@ impl Reply {
             self.end();
         }
         Poll::Ready(frame)
+    }
+
+    fn time_out_if_unread(&mut self) -> bool {
+        if !self.has_reader {
+            (self.ahead, self.last, self.rest) = (BytesMut::new(), Some(Err(Error::ConnectionWriteTimeout)), None);
+        }
+        !self.has_reader
     }
 
     fn end(&mut self) {

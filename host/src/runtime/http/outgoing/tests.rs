@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http_body::Frame;
-use http_body_util::StreamBody;
+use http_body_util::{BodyStream, StreamBody};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -42,12 +42,16 @@ fn written(parts: usize) -> (WasiBody, oneshot::Receiver<usize>) {
 
 /// Starts a request, and returns its task, the server's end of the connection, and the head that has arrived there.
 async fn begin(method: Method, length: Option<usize>, body: WasiBody) -> (Task, TcpStream, String) {
+    begin_with(RequestOptions::default(), method, length, body).await
+}
+
+async fn begin_with(options: RequestOptions, method: Method, length: Option<usize>, body: WasiBody) -> (Task, TcpStream, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let request = Request::builder().method(method).uri(format!("http://{}/", listener.local_addr().unwrap()));
     let request = length.into_iter().fold(request, |request, length| request.header(CONTENT_LENGTH, length)).body(body).unwrap();
     let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
     let pools = connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
-    let task = tokio::spawn(send(pools, request, RequestOptions::default(), Arc::default()));
+    let task = tokio::spawn(send(pools, request, options, Arc::default()));
     let (mut server, mut head) = (listener.accept().await.unwrap().0, Vec::new());
     while !head.ends_with(b"\r\n\r\n") {
         head.push(server.read_u8().await.unwrap());
@@ -117,6 +121,27 @@ async fn upload_goes_on_after_an_early_success() {
     drop(task.await.unwrap().unwrap());
     let received = tokio::io::copy(&mut server.take((PARTS << 20) as u64), &mut tokio::io::sink()).await.unwrap();
     assert_eq!(received, (PARTS << 20) as u64);
+}
+
+#[tokio::test]
+async fn upload_that_stalls_after_an_answer_fails_at_its_timeout() {
+    for answer in [
+        "202 Yes\r\ncontent-length: 0\r\n\r\n",
+        "200 Yes\r\ncontent-length: 2\r\n\r\nok",
+        "413 No\r\ncontent-length: 200000\r\n\r\n",
+    ] {
+        let options = RequestOptions { first_byte_timeout: Some(Duration::from_secs(1)), ..RequestOptions::default() };
+        // The upload begins after the answer, so only the timeout after the head can end it.
+        let ((body, taken), (answered, has_answer)) = (written(PARTS), oneshot::channel::<()>());
+        let body = StreamBody::new(stream::once(has_answer).filter_map(async |_| None).chain(BodyStream::new(body)));
+        let (task, mut server, _) = begin_with(options, Method::POST, Some(PARTS << 20), WasiBody::new(body)).await;
+        server.write_all(format!("HTTP/1.1 {answer}").as_bytes()).await.unwrap();
+        let response = task.await.unwrap().unwrap();
+        drop(answered);
+        assert!(timeout(PATIENCE, taken).await.unwrap().unwrap() < PARTS, "the guest's writes have to fail");
+        assert!(is_closed(server).await);
+        assert!(matches!(response.collect().await, Err(Error::ConnectionWriteTimeout)), "{answer}");
+    }
 }
 
 #[tokio::test]

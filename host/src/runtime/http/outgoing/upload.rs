@@ -13,11 +13,13 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper_util::client::legacy::connect::CaptureConnection;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::open_request::OpenRequest;
 use super::socket;
+use crate::clock::after;
 use crate::util::lock;
 
 /// The largest body that is discarded to its end. That is the most that a guest passes in one call by default. A larger body is
@@ -86,6 +88,8 @@ struct Sent {
     /// The connection's task, while it waits for the guest.
     waiter: Option<Waker>,
     has_content: bool,
+    /// Ends an upload that stalls after the head of its reply.
+    watchdog: Option<AbortOnDropHandle<()>>,
 }
 
 impl Upload {
@@ -103,6 +107,16 @@ impl Upload {
         if sent.waiter.is_some() { Instant::now() } else { sent.at.map_or(connected, |at| at.max(connected)) }
     }
 
+    /// Ends when only the server has been waited for during this time.
+    pub(super) async fn stalled(&self, connected: Instant, time: Duration) {
+        loop {
+            sleep_until(after(self.waits_since(connected), time)).await;
+            if after(self.waits_since(connected), time) <= Instant::now() {
+                return;
+            }
+        }
+    }
+
     pub(super) fn has_content(&self) -> bool {
         self.sent().has_content
     }
@@ -116,7 +130,7 @@ impl Upload {
         let mut sent = self.sent();
         let (rest, waiter, is_bounded) = (sent.rest.take(), sent.waiter.take(), sent.is_bounded);
         let Some((body, _open)) = rest else { return false };
-        sent.is_abandoned = true;
+        (sent.is_abandoned, sent.watchdog) = (true, None);
         drop(sent);
         waiter.into_iter().for_each(Waker::wake);
         discard_rest(body, is_bounded);
@@ -143,7 +157,7 @@ impl Body for RequestBody {
         open.check()?;
         let frame = Pin::new(body).poll_frame(cx);
         if let Poll::Ready(None | Some(Err(_))) = frame {
-            sent.rest = None;
+            (sent.rest, sent.watchdog) = (None, None);
         }
         sent.has_content |= matches!(frame, Poll::Ready(Some(_)));
         (sent.at, sent.waiter) = (Some(Instant::now()), frame.is_pending().then(|| cx.waker().clone()));
@@ -195,6 +209,23 @@ impl UploadGuard {
             (true, Version::HTTP_2) => Answer::KeepsUpload,
             (true, _) => Answer::Success,
         };
+    }
+
+    /// Ends the upload if the server takes nothing for this time, and `may_end` agrees. A server can answer and then stop reading.
+    pub(super) fn end_at_a_stall(&self, time: Duration, may_end: impl FnOnce() -> bool + Send + 'static) {
+        let mut sent = self.upload.sent();
+        if sent.rest.is_none() {
+            return;
+        }
+        let (upload, connection) = (self.upload.clone(), self.connection.clone());
+        sent.watchdog = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            upload.stalled(Instant::now(), time).await;
+            if may_end() {
+                // The head may have reported a success, so the guest's writes must not succeed too.
+                upload.sent().is_bounded = false;
+                drop(Self { upload, connection, answer: Answer::Refusal });
+            }
+        })));
     }
 
     /// The reply is complete. Returns whether the upload is over too.
