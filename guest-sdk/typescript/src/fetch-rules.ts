@@ -13,6 +13,9 @@ export interface Options extends Pick<RequestInit, "signal"> {
 
 export type Fetch = (url: URL, init: Options) => Promise<Response>;
 
+/** The request that a handler is answering. */
+export const received: { request?: object } = {};
+
 export function checkRedirect(redirect: RequestRedirect = "follow"): RequestRedirect {
   if (["follow", "manual", "error"].includes(redirect)) return redirect;
   throw new TypeError(`the option \`redirect\` is ${JSON.stringify(redirect)}: give "follow", "manual" or "error"`);

@@ -10,6 +10,7 @@ import type { InputStream, OutputStream } from "wasi:io/streams@0.2.10";
 import { awaitAllWork, beginWork, finishWork, track } from "./background";
 import { type Settings, settingsOfRequest } from "./engine/settings";
 import { appendHeader, failureOf, isClosed, latin1, withHandle } from "./engine/wasi";
+import { received } from "./fetch-rules";
 import { reportOf, textOf } from "./text";
 
 export type { Settings };
@@ -57,7 +58,7 @@ export function serve(fetch: Handler): IncomingHandler {
   const respond = (incoming: IncomingRequest, method: string) => {
     let request: Request;
     try {
-      request = receive(incoming, method);
+      request = received.request = receive(incoming, method);
     } catch (thrown) {
       return new Response(`the request cannot be read: ${textOf(thrown)}`, { status: 400 });
     }
@@ -81,6 +82,7 @@ export function serve(fetch: Handler): IncomingHandler {
       ResponseOutparam.set(out, { tag: "ok", val: answer.head });
       await send(answer.body, body);
       await finishWork();
+      received.request = undefined;
     },
   };
 }

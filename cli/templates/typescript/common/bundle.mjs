@@ -6,5 +6,6 @@ import { bundleOptions, cacheEngine } from "bellwether-guest/build";
 await cacheEngine();
 
 // Code that never names `fetch` gets no import of wasi:http, so that a host without HTTP can load it.
-// The option also writes `build/wit`, from which plugins and stages are built: a copy of `wit` without such imports.
-export default bundleOptions({ optionalHttp: true });
+// The first option also writes `build/wit`, from which plugins and stages are built: a copy of `wit` without such imports.
+// With the second option, code that calls `setting` imports the environment, so that `--env` reaches it too.
+export default bundleOptions({ optionalHttp: true, settingsFromEnvironment: true });

@@ -1,4 +1,4 @@
-// Gives the SDK interfaces of WASI that the author's world need not name. The engine imports them anyway, but only a world gets bindings.
+// Gives the SDK interfaces of WASI that the author's world need not name. Only the imports of a world get bindings.
 
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -20,10 +20,10 @@ export { testOptions } from "./tests.mjs";
 /**
  * The options of the bundler, for the world whose types `jco guest-types` has written into `types`. With `optionalHttp` and `cacheEngine`, the
  * component imports wasi:http only if its code uses it. That option also writes `build/wit`. `emptyModules` names modules of Node.js that a
- * package imports and never calls.
- * @param {{ optionalHttp?: boolean, emptyModules?: string[] }} options
+ * package imports and never calls. With `settingsFromEnvironment`, `setting` also reads `--env` in a world that has only wasi:config.
+ * @param {{ optionalHttp?: boolean, emptyModules?: string[], settingsFromEnvironment?: boolean }} options
  */
-export function bundleOptions({ optionalHttp = false, emptyModules = [] } = {}) {
+export function bundleOptions({ optionalHttp = false, emptyModules = [], settingsFromEnvironment = false } = {}) {
   const { modules, world } = readTypes("types");
   const imports = (/** @type {string} */ name) => world.includes(`// import ${name}`);
   const hasEnvironment = imports("wasi:cli/environment@0.2.10");
@@ -43,7 +43,7 @@ export function bundleOptions({ optionalHttp = false, emptyModules = [] } = {}) 
     external: [/^(bellwether|wasi):/, ...modules.keys()],
     resolve: { conditionNames: [...conditions.flat(), "import", "default"] },
     // The engine of the component knows numbers such as `200n`.
-    transform: { target: "es2022", define: isStage ? {} : { "Intl.DateTimeFormat": "bellwetherIntl.DateTimeFormat" } },
+    transform: { target: "es2022" },
     plugins: [
       // A stage has no timers and no requests.
       importFirst(fileURLToPath(new URL(`../engine/${isStage ? "crypto" : "index"}.ts`, import.meta.url))),
@@ -51,7 +51,7 @@ export function bundleOptions({ optionalHttp = false, emptyModules = [] } = {}) 
       optionalHttp && [findFetch(), copyWit()],
       fitPackages(world, emptyModules),
       warnOfTimeZones(),
-      findSetting(),
+      settingsFromEnvironment && imports("wasi:config/store@") && findSetting(),
       recordSourceLines(),
       keepBundle(resolve("build/component.js")),
     ],
@@ -96,7 +96,7 @@ function fitPackages(world, emptyModules) {
   };
 }
 
-/** Other packages use time zones only now and then, so for those `engine/locales.ts` warns at the call. */
+/** These packages catch the error of the missing `Intl`, and go on with NaN. */
 function warnOfTimeZones() {
   return {
     name: "bellwether-time-zones",

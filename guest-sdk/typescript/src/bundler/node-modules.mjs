@@ -38,7 +38,9 @@ export function needingNode(world, aliases) {
   return (id, importer, kind) => {
     const name = builtinName(id);
     if (!(NETWORK.includes(name) || OTHERS.includes(name)) || !isOfProject(importer)) return false;
-    const family = name.replace("https", "http").replace("_", "-");
+    // jco has its own `node:net` on the sockets of WASI, which a host provides. It may add their imports to a copy of the WIT.
+    if (id === "node:net" && (world.includes("// import wasi:sockets/") || argv.includes("build/wit"))) return false;
+    const family = name.replace("https", "http").replace("vfs", "fs").replace("_", "-");
     const hasOption = argv.some((option) => option.includes(`nodejs-${family}-via`));
     if (hasOption || world.includes(`// import jco:node/${family}@`)) return false;
     if (id.startsWith("node:")) return true;

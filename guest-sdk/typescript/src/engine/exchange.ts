@@ -42,8 +42,11 @@ export class Exchange {
 
   /** Returns as soon as the head of the reply has arrived, also during the upload. */
   async send(): Promise<Head> {
+    const { signal, body } = this.#init;
+    // The body can be another reply, which would keep its connection.
+    if (signal?.aborted && body instanceof ReadableStream) body.cancel(signal.reason).catch(() => undefined);
     this.throwIfAborted();
-    this.#init.signal?.addEventListener("abort", this.#abort);
+    signal?.addEventListener("abort", this.#abort);
     try {
       const future = this.#start();
       for (;;) {

@@ -4,8 +4,9 @@
 // and traps if the host takes no more of a body.
 
 import { track } from "../background";
-import { type Fetch, type Options, checkRedirect, follow, untilAborted } from "../fetch-rules";
+import { type Fetch, type Options, checkRedirect, follow, received, untilAborted } from "../fetch-rules";
 import { bytesOf } from "./bytes";
+import { sendByEngine } from "./engine-client";
 import { Exchange } from "./exchange";
 import { hasStream, headersFor, unusedBodyOf } from "./messages";
 import { responseOf } from "./replies";
@@ -35,7 +36,8 @@ export function replaceFetch(): void {
     if (isBeingBuilt()) throw new TypeError("`fetch` is called while the component is built: move the call into a function");
     const request = input instanceof Request ? input : undefined;
     const url = new URL(input instanceof Request ? input.url : input);
-    const redirect = checkRedirect(given.redirect ?? request?.redirect);
+    // The SDK's own "manual" does not count where the received request only serves as the options.
+    const redirect = checkRedirect((given === received.request ? undefined : given.redirect) ?? request?.redirect);
     return follow(send, url, await optionsOf(request, given), redirect);
   };
   globalThis.fetch = (input: RequestInfo | URL, init?: RequestInit) => track(perform(input, init ?? {}));
@@ -72,9 +74,4 @@ async function encode(content: BodyInit, headers: Headers): Promise<Uint8Array<A
   const type = message === undefined ? "text/plain;charset=UTF-8" : message.headers.get("content-type");
   if (type !== null && !headers.has("content-type")) headers.set("content-type", type);
   return message === undefined ? new TextEncoder().encode(content as string) : new Uint8Array(await message.arrayBuffer());
-}
-
-/** For `blob:`, and for a build without bindings of wasi:http. The engine would send a stream that has failed as a complete body. */
-async function sendByEngine(original: typeof fetch, url: URL, { body, ...init }: Options): Promise<Response> {
-  return original(url, { ...init, body: body instanceof ReadableStream ? await new Response(body).arrayBuffer() : body });
 }

@@ -11,13 +11,11 @@ import { repairBuffer } from "./buffer";
 import { repairDecompression } from "./compression";
 import { replaceFetch } from "./fetch";
 import { IS_DEFAULT_ENGINE } from "./kind";
-import { warnOfLocales, watchTimeZones } from "./locales";
+import { warnOfLocales } from "./locales";
 import { repairMessages } from "./messages";
 import { provideProcessEnv } from "./settings";
 import { repairStreams } from "./streams";
 import { repairUrls } from "./url";
-
-watchTimeZones();
 
 if (IS_DEFAULT_ENGINE) {
   trackTimers();

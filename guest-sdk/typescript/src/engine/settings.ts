@@ -79,7 +79,7 @@ function environment(): Map<string, string> {
   return (variables ??= new Map(environmentReader()?.()));
 }
 
-/** The build adds the environment to a world that lacks it, so that `setting` does not ignore `--env`. */
+/** With `settingsFromEnvironment`, the build adds the environment to a world that lacks it, so that `setting` does not ignore `--env`. */
 function environmentReader(): typeof readEnvironment {
   return readEnvironment ?? addedInterfaces()["wasi:cli/environment"]?.getEnvironment;
 }

@@ -57,6 +57,7 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
   },
   load: async (_, request) => new Response(await fetch(await request.text()).then(({ status }) => `${status}`, String)),
   forward: async (_, request) => fetch(new Request(String(request.headers.get("x-target")), request)),
+  imitate: async (_, request) => fetch(String(request.headers.get("x-target")), request),
   async crowd(_, request) {
     const [target, open] = [await request.text(), [] as Response[]];
     const refusal = await (async () => {

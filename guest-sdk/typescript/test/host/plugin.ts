@@ -103,8 +103,8 @@ test("new plugin", async (t) => {
     assert.deepEqual([await greet("setting"), await greet("setting", "--env", "MODE=test")], ['ok("live")', 'ok("test")']);
   });
   await t.test("does without the modules of Node.js that are dropped, empty or optional", async () => {
-    assert.match(stderr, /^warning: \S*sender\.ts needs node:net, which a component does not have: use `fetch`.*\n$/);
-    assert.match(await greet("optional"), /^ok\("Error: .*needs node:net/);
+    assert.match(stderr, /^warning: \S*sender\.ts needs node:tls, which a component does not have: use `fetch`.*\n$/);
+    assert.match(await greet("optional"), /^ok\("Error: .*needs node:tls/);
     assert.equal(await greet("others"), 'ok("undefined,function")');
   });
 });

@@ -137,8 +137,8 @@ test("component does as Node.js", async (t) => {
     return response.json();
   }
   Object.assign(process.env, VARIABLES);
-  // A released `bundle.mjs` has no settings and no RSA. The other calls do not depend on it, so one group stands for them.
-  const names = Object.keys(CALLS).filter((name) => !IS_RELEASED || name.startsWith("HMAC"));
+  // A released `bundle.mjs` has no settings and no RSA, and sends through the engine. One group stands for the calls that do not depend on it.
+  const names = Object.keys(CALLS).filter((name) => !IS_RELEASED || /^(HMAC|fetch (sends each kind|fails if its body))/.test(name));
   for (const name of names) {
     await t.test(name, async () => {
       const expected = JSON.parse(await perform(CALLS[name], given));
@@ -165,6 +165,10 @@ test(HOST_DIFFERENCES.allowedHosts, async (t) => {
 test("handler that passes a request on leaves a redirect to its client, and sends a body that fits its headers", async () => {
   const forward = (route: string) => fetch(`${url}/forward`, { headers: { "x-target": web.url + route }, redirect: "manual" });
   assert.deepEqual([(await forward("/302")).status, await (await forward("/encoded/gzip")).text()], [302, "text"]);
+});
+
+test("received request that serves as the options does not stop a redirect", async () => {
+  assert.equal((await fetch(`${url}/imitate`, { headers: { "x-target": `${web.url}/302` }, redirect: "manual" })).status, 200);
 });
 
 test("limit of open requests is named, and a cancelled reply frees its place", { skip: IS_RELEASED }, async () => {

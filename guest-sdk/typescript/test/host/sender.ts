@@ -12,7 +12,7 @@ void unused;
 
 const ORDERS: Record<string, () => unknown> = {
   setting: () => setting("MODE", "live"),
-  optional: () => import("node:net").then(() => "loaded", String),
+  optional: () => import("node:tls").then(() => "loaded", String),
   others: () => [typeof os.hostname, typeof process.nextTick],
 };
 

@@ -109,8 +109,7 @@ test("build and log have no warning about the packages that work", () => {
 test(`${LIMITED} works with offsets, and its lack of named zones is reported`, async () => {
   assert.match(built, /warning: the package "@date-fns\/tz" needs Intl.*: give an offset/);
   assert.deepEqual([await (await post("hours", "+02:00")).text(), log], ["2", ""]);
-  await post("hours", "Europe/Oslo");
-  await until("there is no warning", () => log.includes('the time zone "Europe/Oslo" is unknown'));
+  assert.equal(await (await post("hours", "Europe/Oslo")).text(), "NaN");
 });
 
 test("failed build names each package that cannot work, and changes none of the author's files", (t) => {
