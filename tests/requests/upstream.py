@@ -121,6 +121,10 @@ class Handler(BaseHTTPRequestHandler):
         self.shared.has_ended.wait()
         self.close_connection = True
 
+    def on_early_success(self) -> None:
+        self.reply(202, b"")
+        self.on_early_silence()
+
     def on_early_silence(self) -> None:
         self.shared.has_ended.wait()
         self.close_connection = True

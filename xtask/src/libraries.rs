@@ -19,7 +19,11 @@ pub(crate) fn requests(steps: &Steps, program: &Path, language: &Language) -> Re
         let _project = shell.push_env("PLUGIN", language.create_for(steps, program, "plugin", "requests")?);
         let _language = shell.push_env("PLUGIN_LANGUAGE", language.name);
         let own = (language.name == PYTHON.name).then_some("tests/requests/python/test_calls.py");
-        pytest(steps, &install_pytest(steps, language)?, &["tests/requests/test_requests.py"].into_iter().chain(own).collect::<Vec<_>>())
+        pytest(
+            steps,
+            &install_pytest(steps, language)?,
+            &["tests/requests/test_requests.py"].into_iter().chain(own).collect::<Vec<_>>(),
+        )
     });
     checked.map(drop)
 }

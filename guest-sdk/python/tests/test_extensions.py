@@ -91,7 +91,7 @@ def test_extras_count_if_a_requirement_names_them(site):
 
 
 def test_package_that_depends_on_a_client_sends(site):
-    assert [build._sends({name}, site.used_by([name])) for name in ("agent", "models")] == [True, False]
+    assert [build._have_a_client(site.used_by([name])) for name in ("agent", "models")] == [True, False]
 
 
 def test_extensions_are_those_that_imports_fail_without(site, produced):

@@ -41,7 +41,7 @@ def imports(folder, *, adds_http):
 )
 def test_module_sends_if_it_imports_a_client(tmp_path, code, sends):
     (tmp_path / "app.py").write_text(code)
-    assert build._sends(build._imports([tmp_path / "app.py"])) == sends
+    assert build._sends(build.all_imports([tmp_path / "app.py"])) == sends
 
 
 def test_world_gets_http_only_on_demand_and_keeps_its_names(tmp_path):

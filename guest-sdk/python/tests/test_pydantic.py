@@ -156,6 +156,10 @@ class Leaf(BaseModel):
     size: int
 
 
+class Bud(Leaf):
+    """It has the same plain form as its base."""
+
+
 class Wait(BaseModel):
     time: timedelta
     key: SecretStr
@@ -210,6 +214,7 @@ EXACT = [
     (Hashed, Hashed(password="abc")),
     (Page[Item], Page[Item](items=[Special(name="tea", level=3)])),
     (ChatCompletion, completion(finish_reason="unheard of")),
+    (Tree, Tree(children=[Bud(size=1)])),
 ]
 
 

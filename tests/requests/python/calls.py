@@ -1,6 +1,7 @@
 """Uses of the clients for Python that the table of all languages lacks. `test_calls.py` evaluates them under CPython and in a component."""
 
 import asyncio  # noqa: F401 - it imports `ssl` if it can
+import functools
 import gc
 import http.client
 import io
@@ -110,17 +111,18 @@ def with_tls_on_a_socket(url: str) -> None:
         ssl.create_default_context().wrap_socket(plain, server_hostname="127.0.0.1").close()
 
 
-def with_guarded_sockets(url: str) -> object:
+def with_guard(owner: object, name: str, url: str, client: Any = requests) -> object:
     """As a guard against requests to private addresses does."""
 
+    @functools.wraps(original := getattr(owner, name))
     def refuse(*_: object, **__: object) -> None:
         raise PermissionError("by the guard")
 
-    connect, urllib3.util.connection.create_connection = urllib3.util.connection.create_connection, refuse
+    setattr(owner, name, refuse)
     try:
-        return requests.get(url).status_code
+        return client.get(url).status_code
     finally:
-        urllib3.util.connection.create_connection = connect
+        setattr(owner, name, original)
 
 
 def frees_its_body(send: Callable[[Any], object]) -> bool:

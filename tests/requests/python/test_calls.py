@@ -16,6 +16,12 @@ from test_requests import BELLWETHER, PLUGIN, component  # noqa: F401 - a fixtur
 from upstream import PATIENCE, Handler, Server
 
 HTTPX = ("httpx", "httpx2")
+GUARDED = (
+    "urllib3.util.connection, 'create_connection'",
+    "urllib3.connection.HTTPConnection, 'connect'",
+    "socket, 'getaddrinfo'",
+    "socket.socket, 'connect'",
+)
 RETRY = "total=9, allowed_methods=None"
 
 # Each call runs over HTTP and HTTPS. It has the same result as under CPython, or an exception of the same class. The result has to contain the text.
@@ -103,7 +109,8 @@ SAME_ONCE = {
     "httpx.get(PLAIN + '/mirror', verify=False, headers={'Host': 'other'}).json()['headers']['host']": "other",
     "requests.get(CLOSED + '/mirror', proxies={'http': PLAIN}).json()['path'] == CLOSED + '/mirror'": "True",
     "httpx.get(CLOSED + '/mirror', proxy=PLAIN).json()['path'] == CLOSED + '/mirror'": "True",
-    "with_guarded_sockets(PLAIN + '/mirror')": "ConnectionError.*by the guard",
+    **{f"with_guard({place}, PLAIN + '/mirror')": "ConnectionError.*by the guard" for place in GUARDED},
+    "with_guard(socket, 'getaddrinfo', PLAIN + '/mirror', httpx)": "ConnectError.*by the guard",
     "over_a_socket(PLAIN)": "200",
 }
 
@@ -116,6 +123,8 @@ CONTEXTS = {
 }
 
 ONLY_IN_A_COMPONENT = {
+    "requests.post(PLAIN + '/early_success', data=bytes(30_000_000), timeout=1)": "raises ReadTimeout",
+    "httpx.post(PLAIN + '/early_success', content=bytes(30_000_000), timeout=1)": "raises ReadTimeout",
     "requests.get(DENIED)": "ConnectionError.*--allow",
     "requests.post(DENIED, data=itertools.repeat(DATA))": "ConnectionError.*--allow",
     "requests.get(SECURE, verify=False)": "SSLError.*verify=False",
@@ -123,7 +132,7 @@ ONLY_IN_A_COMPONENT = {
     "requests.get(SECURE, cert='app.py')": "SSLError.*a client certificate",
     "requests.get(SECURE, proxies={'https': PLAIN})": "ProxyError.*HTTPS_PROXY",
     "requests.get(SECURE, headers={'Host': 'other'})": "SSLError.*`Host`",
-    "with_guarded_sockets(SECURE)": "SSLError.*a chosen socket",
+    "with_guard(socket, 'getaddrinfo', SECURE)": "SSLError.*a chosen socket",
     "urllib3.PoolManager(assert_fingerprint='00' * 32).request('GET', SECURE)": "MaxRetryError.*checks of TLS",
     **{f"{name}.get(DENIED)": "ConnectError.*--allow" for name in HTTPX},
     **{f"{name}.get(SECURE, verify=False)": "ConnectError.*verify=False" for name in HTTPX},

@@ -31,4 +31,4 @@ if [ "$wanted" != "$(cat .venv/installed 2>/dev/null)" ] || grep -v '^\./vendor/
 fi
 # The component gets the modules, and the folders and files after --data. It imports wasi:http only if it sends requests.
 # --warm-up, with paths to request or with MODULE:FUNCTION, runs that code during the build. New instances are faster then.
-exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm --http-on-demand --data static/ templates/ "$@"
+exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm --http-on-demand --http-for-packages --data static/ templates/ "$@"

@@ -16,7 +16,8 @@ from ._bindings import Err, drop, find
 from ._errors import DeniedError, Error, InvalidError, UnavailableError
 from ._wasi_http import Failure, IncomingBody, fields, open_replies, types, write
 
-outgoing = find("wasi:http", "outgoing-handler", "handle", "add `import wasi:http/outgoing-handler@0.2.0;` to it")
+_ADD_HTTP = "add `import wasi:http/outgoing-handler@0.2.0;` to it, or `--http-on-demand --http-for-packages` to the last line of build.sh"
+outgoing = find("wasi:http", "outgoing-handler", "handle", _ADD_HTTP)
 
 Headers = list[tuple[str, str]]
 Content = bytes | Iterable[bytes]
@@ -174,16 +175,21 @@ def send(method: str, target: SplitResult, headers: Headers, content: Content, t
         try:
             future = handles.enter_context(handle(request, _options(timeouts)))
         except Err as refusal:
-            why = Failure(refusal.value)
-            raise error(why, target.netloc) from why
+            failure = Failure(refusal.value)
+            raise error(failure, target.netloc) from failure
         answer = _Answer(future, handles)
-        if upload is not None:
-            upload.send([content] if isinstance(content, bytes) else content, answer.wants_body)
+        is_broken = upload is not None and not upload.send([content] if isinstance(content, bytes) else content, answer.wants_body)
         if isinstance(response := answer.wait(), Failure):
             raise error(response, target.netloc) from response
         with response.headers() as received:
             entries = [(name, value.decode("latin-1")) for name, value in received.entries()]
         status, incoming = response.status(), handles.enter_context(IncomingBody(response, "response"))
+        if is_broken and status < 300:
+            # The body tells if the upload has timed out, and a library does not read one that is declared empty.
+            try:
+                incoming.receive(0)
+            except OSError as why:
+                raise error(why, target.netloc) from why
         open_replies.add(body := Body(incoming.receive, handles.pop_all().close, target.netloc))
         return status, entries, body
 
@@ -242,20 +248,22 @@ class _Upload:
         self._stream = body.write()
         handles.callback(self._drop)
 
-    def send(self, content: Iterable[bytes], is_wanted: Callable[[], bool]) -> None:
+    def send(self, content: Iterable[bytes], is_wanted: Callable[[], bool]) -> bool:
+        """Returns False if a write has failed."""
         for chunk in content:
             for start in range(0, len(chunk), CHUNK):
                 try:
                     write(self._stream, chunk[start : start + CHUNK], "request")
                 except OSError:
                     # A server can answer without reading the body. The response or its error then says more than the failed write.
-                    return
+                    return False
                 if not is_wanted():
-                    return
+                    return True
         drop(self._stream)
         body, self._body = self._body, None
         with suppress(Err):
             types.OutgoingBody.finish(body, None)
+        return True
 
     def _drop(self) -> None:
         if self._body is not None:

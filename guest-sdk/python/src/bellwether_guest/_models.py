@@ -148,9 +148,9 @@ def unwrap(wrapper: Any) -> Any:
 
 def find(name: str, named: Mapping[str, type], name_of: Callable[[type], str]) -> type | None:
     """A subclass of a model that is named, or a wrapper of pydantic's own."""
-    module, _, own = name.rpartition(".")
-    if module.partition(".")[0] in ("pydantic", "pydantic_core"):
-        found = getattr(sys.modules.get(module), "__dict__", {}).get(own)
+    path = name.split(".")
+    if path[0] in ("pydantic", "pydantic_core"):
+        found = getattr(sys.modules.get(".".join(path[:-1])), "__dict__", {}).get(path[-1])
         if isinstance(found, type) and is_wrapper(found):
             return found
     kinds = list(filter(is_model, named.values()))

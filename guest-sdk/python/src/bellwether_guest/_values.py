@@ -140,12 +140,13 @@ def _come_back(models: list[object], write: Callable[[object], bytes]) -> bool:
             inner: list[object] = []
             given = encode(model, models=inner)
             covered.update(map(id, inner))
+            inner_read: list[object] = []
             try:
-                read = encode(decode(given if write is encode else write(model), type(model)))
+                read = encode(decode(given if write is encode else write(model), type(model)), models=inner_read)
             except (DecodeError, EncodeError, InvalidError):
                 return False
             # The members of a set can have another order.
-            if read != given and loads(read) != loads(given):
+            if (read != given and loads(read) != loads(given)) or Counter(map(type, inner)) != Counter(map(type, inner_read)):
                 return False
     return True
 

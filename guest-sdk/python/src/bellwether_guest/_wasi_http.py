@@ -70,23 +70,23 @@ class IncomingBody(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        data = self.receive(len(buffer))
+        data = self.receive(len(buffer)) if len(buffer) else b""
         buffer[: len(data)] = data
         return len(data)
 
     def receive(self, most: int) -> bytes:
-        """Waits only for the first byte. The result is empty at the end of the body."""
+        """Waits only for the first byte. The result is empty at the end of the body. With 0, it only raises the error of a failed body."""
         if self._body is None:
             self._body = self._message.consume()
             self._stream = self._body.stream()
-        data = b""
         try:
-            while not data and most:
-                data = self._stream.blocking_read(most)
+            while not (data := self._stream.blocking_read(most)) and most:
+                pass
         except Err as failure:
             if (why := _cause(failure)) is not None:
                 raise OSError(f"the body of the {self._what} cannot be read: {why}") from None
-        return data
+            return b""
+        return bytes(data)
 
     def close(self) -> None:
         if self._body is not None:

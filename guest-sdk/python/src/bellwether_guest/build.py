@@ -64,9 +64,12 @@ _C_FUNCTIONS = """
 """
 
 
-def _sends(imports: set[str], packages: list[Package]) -> bool:
-    has_client = any(f"{name}.".startswith(("urllib.request.", "bellwether_guest.http.")) for name in imports)
-    return has_client or any(package.name in _TRANSPORTS for package in packages)
+def _sends(imports: set[str]) -> bool:
+    return any(f"{name}.".startswith(("urllib.request.", "bellwether_guest.http.")) for name in imports)
+
+
+def _have_a_client(packages: list[Package]) -> bool:
+    return any(package.name in _TRANSPORTS for package in packages)
 
 
 def _late_modules(project: list[Path], packages: list[Package]) -> list[str]:
@@ -166,6 +169,8 @@ def _main() -> None:
     parser.add_argument("--output", required=True, type=Path, help="the file to write; it stays as it is if the build fails")
     parser.add_argument("--data", nargs="*", action="extend", help="what to pack beside modules, as patterns of .gitignore; by default all files")
     parser.add_argument("--http-on-demand", action="store_true", help="add wasi:http to the world if a module of the project imports a client")
+    # Not part of the former option: a plugin that sends through sockets has to keep loading in a host without wasi:http.
+    parser.add_argument("--http-for-packages", action="store_true", help="also add it if a package of the project needs urllib3 or httpx")
     parser.add_argument(
         "--warm-up",
         nargs="+",
@@ -182,8 +187,9 @@ def _main() -> None:
     imports = all_imports(project)
     site = Site(Path(sysconfig.get_path("purelib")), read_lines(Path("requirements.txt")))
     packages = site.used_by(imports)
+    sends = (options.http_on_demand and _sends(imports)) or (options.http_for_packages and _have_a_client(packages))
     # A host refuses a stage that imports wasi:http.
-    adds_http = options.http_on_demand and _sends(imports, packages) and not re.search(r"(identity|serializer|compressor)-stage", options.world)
+    adds_http = sends and not re.search(r"(identity|serializer|compressor)-stage", options.world)
     # For editors and type checkers. The component gets its own copy.
     tool = write_bindings(Path(), options.world, _BUILD / "bindings", adds_http=adds_http)
     files, extensions = _pack(project, site, packages), Extensions(site)

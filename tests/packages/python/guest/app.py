@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 
 import calls
-from bellwether_guest import Cache, setting, wsgi
 from flask import Flask, Response, request
 from openai import OpenAI
+
+from bellwether_guest import Cache, setting, wsgi
 
 app = Flask(__name__)
 IncomingHandler = wsgi.handler(app)

@@ -64,7 +64,8 @@ def _obstacle_in_socket(httpcore: Any, pool: Any, request: Any) -> str | None:
     if (getattr(pool, "_proxy", None) or hasattr(pool, "_proxy_url")) and not routing.is_answered():
         return routing.PROXY
     has_other_name = request.extensions.get("sni_hostname") not in (None, request.url.host.decode())
-    return routing.SOCKET if pool._uds or pool._local_address or has_other_name or type(pool._network_backend) is not httpcore.SyncBackend else None
+    has_own_socket = type(pool._network_backend) is not httpcore.SyncBackend or routing.has_own_sockets()
+    return routing.SOCKET if pool._uds or pool._local_address or has_other_name or has_own_socket else None
 
 
 def _send(request: Any, url: str, headers: _exchange.Headers, retries: int) -> http.StreamedResponse:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import io
 import os
-import socket
 from collections.abc import Callable, Iterator
 from http import client
 from typing import Any
@@ -87,16 +86,15 @@ class _Connection(_Base):  # type: ignore[misc]
         # The library derives the headers from the body, and must not use a stream up for that.
         write(method, url, iter(()) if is_streamed and not _exchange.is_buffer(body) else body, headers)
         whole_url = f"{'https' if self._is_secure else 'http'}://{authority}{url}" if url.startswith("/") else url
-        content = _exchange.chunks(body) if is_streamed else body.encode() if isinstance(body, str) else body or b""
+        # urllib3 1 leaves a text to `http.client`, unless it sends chunks.
+        is_latin = self._urllib3.__version__.startswith("1.") and getattr(write, "__name__", "") != "request_chunked"
+        content = _exchange.chunks(body) if is_streamed else body.encode("latin-1" if is_latin else "utf-8") if isinstance(body, str) else body or b""
         self.sock.send_request = functools.partial(self._send, method, whole_url, content)
 
     def _obstacle_in_socket(self) -> str | None:
         if (getattr(self, "proxy", None) or self._tunnel_host) and not routing.is_answered():
             return routing.PROXY
-        # Guards against requests to private addresses replace these functions.
-        functions = (type(self)._new_conn, self._urllib3.util.connection.create_connection, socket.getaddrinfo)
-        modules = {str(getattr(function, "__module__", "")).partition(".")[0] for function in functions}
-        has_own_socket = not routing.is_answered() and not modules <= {"urllib3", "socket"}
+        has_own_socket = routing.has_own_sockets(super().connect, self._new_conn, self._urllib3.util.connection.create_connection)
         has_other_name = getattr(self, "server_hostname", None) not in (None, self.host)
         return routing.SOCKET if has_own_socket or has_other_name or self.source_address else None
 

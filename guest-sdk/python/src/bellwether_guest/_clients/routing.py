@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import sys
 from collections.abc import Iterable
 from typing import Any
@@ -27,6 +28,14 @@ def is_answered() -> bool:
 def takes(*, is_secure: bool, needs_socket: bool) -> bool:
     """Plain HTTP keeps its socket wherever the host cannot send it. HTTPS has no other way, so it fails with the reason then."""
     return is_answered() or (IN_COMPONENT and (is_secure or not (needs_socket or isinstance(_exchange.outgoing, Absent))))
+
+
+def has_own_sockets(*functions: object) -> bool:
+    """Whether the program has replaced one of these functions of a library, or one of `socket`, as guards against private addresses do."""
+    # `functools.wraps` copies the name of the module, but not its globals.
+    modules = {getattr(function, "__globals__", {}).get("__name__", "") for function in (*functions, socket.getaddrinfo, socket.create_connection)}
+    is_replaced = not {module.partition(".")[0] for module in modules} <= {"urllib3", "http", "socket"}
+    return not is_answered() and (is_replaced or socket.socket.connect is not socket.SocketType.connect)
 
 
 def refuse(obstacle: str | None) -> None:
