@@ -22,6 +22,7 @@ import tenacity
 import yaml
 from bs4 import BeautifulSoup
 from dateutil import parser, rrule, tz
+from werkzeug.test import Client
 
 
 def raised(function: Callable[[], object]) -> str:
@@ -122,7 +123,8 @@ def call_flask(_: str) -> object:
         flask.session["sum"] = flask.session.get("sum", 0) + number
         return {"sum": flask.session["sum"], "note": flask.request.form["note"]}
 
-    client = app.test_client()
+    # Flask's own test client imports the debugger, which a component lacks.
+    client = Client(app)
     return [client.post(f"/{number}", data={"note": "é"}).json for number in (1, 2)], client.get("/1").status
 
 

@@ -27,6 +27,7 @@ async fn reply(client: &reqwest::Client, order: &Order) -> reqwest::Result<Strin
 
 #[tokio::main]
 async fn main() {
+    #[allow(deprecated, reason = "the other provider takes minutes to compile")]
     rustls::crypto::ring::default_provider().install_default().unwrap();
     let client = reqwest::Client::builder().user_agent("reference").build().unwrap();
     let mut all = Vec::new();
