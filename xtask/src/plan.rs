@@ -36,7 +36,7 @@ pub(crate) enum Check {
     ThreeLanguages,
     /// One table of HTTP requests that fail or end early, with each SDK and its reference.
     Requests,
-    /// Common packages for Python in a component, against CPython. The first run compiles their extensions.
+    /// Common packages for Python in a component, against the usual interpreter. The first run compiles their extensions.
     PythonPackages,
     /// Common packages for TypeScript in a component, against Node.js.
     TypescriptPackages,

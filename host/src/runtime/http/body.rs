@@ -105,6 +105,7 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
 /// The body of a response.
 pub struct ResponseBody(Source);
 
+#[allow(clippy::large_enum_variant, reason = "most bodies are those of guests, and a box would cost each an allocation")]
 enum Source {
     Host(Full<Bytes>),
     Guest(GuestBody),

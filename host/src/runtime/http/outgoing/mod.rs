@@ -174,13 +174,14 @@ async fn attempt(
     };
     // The time of an upload that makes progress does not count.
     let (connected, patience) = (Instant::now(), options.first_byte_timeout.unwrap_or(TIMEOUT));
-    let answer = match answer {
-        Some(answer) => answer,
-        None => tokio::select! {
+    let answer = if let Some(answer) = answer {
+        answer
+    } else {
+        tokio::select! {
             biased;
             answer = &mut response => answer,
             () = upload.stalled(connected, patience) => return Err(Error::ConnectionReadTimeout),
-        },
+        }
     };
     let response = answer.map_err(|why| failure::code(&why))?;
     let first_byte = options.first_byte_timeout.map(|time| after(upload.waits_since(connected), time));
