@@ -51,6 +51,7 @@ BUILDS = {
         cargo add --quiet --dev tokio --features macros,rt-multi-thread
         cargo clippy --quiet --example reqwest -- --deny warnings
         cargo clippy --quiet --target wasm32-wasip2 -- --deny warnings
+        cargo build --quiet --example reqwest
         cargo build --quiet --target wasm32-wasip2
         cp "${CARGO_TARGET_DIR:-target}/wasm32-wasip2/debug/$(basename "$PWD" | tr - _).wasm" "$(basename "$PWD").wasm"
     """,

@@ -44,9 +44,8 @@ export const CASES: Record<string, Case> = {
     const warnings = await warningsOf(async () => {
       await cache.getOrCompute("computed", () => annotated({ choices: annotated([1]) }));
       await cache.set("set", annotated({ a: 1 }));
-      await cache.update("updated", () => annotated({ a: 1 }));
     });
-    equal([await cache.getMany(["computed", "set", "updated"]), warnings], [[{ choices: [1] }, { a: 1 }, { a: 1 }], []]);
+    equal([await cache.getMany(["computed", "set"]), warnings], [[{ choices: [1] }, { a: 1 }], []]);
     await warningsOf(async () => {
       for (const value of [annotated({}), annotated({ a: 1 }, () => 1), annotated(new Map([[1, 2]]))]) await cache.getOrCompute("kept", () => value);
     });

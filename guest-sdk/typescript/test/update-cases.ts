@@ -20,6 +20,12 @@ function eachCall(name: string): Promise<unknown>[] {
 }
 
 export const UPDATE_CASES: Record<string, Case> = {
+  async "update leaves out a property that is not enumerable"(name) {
+    const cache = new Cache(name);
+    const warnings = await warningsOf(async () => void (await cache.update("key", () => Object.defineProperty({ a: 1 }, "_request_id", { value: "7" }))));
+    equal([await cache.get("key"), warnings], [{ a: 1 }, []]);
+  },
+
   async "update sets, keeps and deletes, and tells null from a missing entry"(name) {
     const [cache, seen] = [new Cache(name), [] as unknown[]];
     for (const result of [KEEP, DELETE, null, KEEP, 0, DELETE, KEEP]) equal(await cache.update("key", (old) => (seen.push(old), result)), result);
