@@ -10,7 +10,7 @@ import dataclasses
 import enum
 import functools
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, NoReturn
 
@@ -126,29 +126,35 @@ def encode_given(value: object, *, plain: bool = False) -> bytes:
             raise EncodeError(f"{error}. The value has no plain form: convert it, or open the cache without `plain=True`") from error
         return exact
     # A model can have what its own class would refuse or change, as those of openai have after an unusual response.
-    if models and not plain and not _come_back(models, encode) and _come_back(models, encode_exact):
+    if models and not plain:
+        written = [(value, data, models)] if value is models[0] else list(_outermost(models))
+        is_plain_enough = all(_comes_back(model, given, given, inner) for model, given, inner in written)
         with suppress(EncodeError):
-            return encode_exact(value)
+            if not is_plain_enough and all(_comes_back(model, encode_exact(model), given, inner) for model, given, inner in written):
+                return encode_exact(value)
     return data
 
 
-def _come_back(models: list[object], write: Callable[[object], bytes]) -> bool:
-    """Whether the class of each model reads the data that it had."""
+def _outermost(models: list[object]) -> Iterator[tuple[object, bytes, list[object]]]:
+    """Each model that is within no other, with its plain form and the models of that form."""
     covered: set[int] = set()
     for model in models:
         if id(model) not in covered:
             inner: list[object] = []
             given = encode(model, models=inner)
             covered.update(map(id, inner))
-            inner_read: list[object] = []
-            try:
-                read = encode(decode(given if write is encode else write(model), type(model)), models=inner_read)
-            except (DecodeError, EncodeError, InvalidError):
-                return False
-            # The members of a set can have another order.
-            if (read != given and loads(read) != loads(given)) or Counter(map(type, inner)) != Counter(map(type, inner_read)):
-                return False
-    return True
+            yield model, given, inner
+
+
+def _comes_back(model: object, stored: bytes, given: bytes, inner: list[object]) -> bool:
+    """Whether the model's class reads `stored` as a model with the plain form `given`, and with the classes of `inner`."""
+    inner_read: list[object] = []
+    try:
+        read = encode(decode(stored, type(model)), models=inner_read)
+    except (DecodeError, EncodeError, InvalidError):
+        return False
+    # The members of a set can have another order.
+    return (read == given or loads(read) == loads(given)) and Counter(map(type, inner)) == Counter(map(type, inner_read))
 
 
 def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool]) -> tuple[bytes, Any] | None:
