@@ -375,9 +375,9 @@ impl<T> Run<T> {
         }
     }
 
-    /// Waits until a run that was stopped no longer computes.
-    pub(crate) fn poll_stopped(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if let RunState::Ending(task) = &mut self.state { Pin::new(task).poll(cx).map(drop) } else { Poll::Ready(()) }
+    /// Waits until a run that was stopped no longer computes. It has a result if it was in its last poll.
+    pub(crate) fn poll_stopped(&mut self, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        if let RunState::Ending(task) = &mut self.state { Pin::new(task).poll(cx).map(Result::ok) } else { Poll::Ready(None) }
     }
 }
 

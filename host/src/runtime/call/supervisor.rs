@@ -87,7 +87,13 @@ impl Supervisor<'_> {
         let end = end.await;
         if end.is_err() && (self.is_measured || self.check_tenant().is_err()) {
             lock(&shared.run).stop();
-            let _ = Box::pin(timeout(LAST_EPOCH, poll_fn(|cx| lock(&shared.run).poll_stopped(cx)))).await;
+            let stopped = Box::pin(timeout(LAST_EPOCH, poll_fn(|cx| lock(&shared.run).poll_stopped(cx)))).await;
+            // A call frees its permits before its result arrives, so a shutdown that has waited for it can come in between.
+            if let Ok(Some(Ok(result))) = stopped
+                && self.check_deadline().is_ok()
+            {
+                return Ok(result);
+            }
         }
         end.flatten()
     }
@@ -137,5 +143,56 @@ struct StopOnDrop<T>(Arc<SharedRun<T>>);
 impl<T> Drop for StopOnDrop<T> {
     fn drop(&mut self) {
         lock(&self.0.run).stop();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::sync::{Barrier, mpsc};
+    use std::thread;
+
+    use tokio_util::task::TaskTracker;
+
+    use super::*;
+    use crate::account::TenantQuotas;
+    use crate::error::TenantClosed;
+    use crate::runtime::call::scheduler::Treatment;
+
+    /// A shutdown that waits for calls begins when they free their permits. Their results reach the callers a little later.
+    #[tokio::test(start_paused = true)]
+    async fn call_that_has_returned_keeps_its_result_at_a_shutdown() {
+        let account = Account::new("a", TenantQuotas::default(), false, None);
+        let ((has_returned, returned), closed) = (mpsc::channel(), Arc::new(Barrier::new(2)));
+        let (home, was_closed) = (thread::current().id(), Arc::clone(&closed));
+        let work = Box::pin(async move {
+            // It computes until it has moved to the threads.
+            while thread::current().id() == home {
+                let began = std::time::Instant::now();
+                while began.elapsed() < Duration::from_millis(5) {}
+                tokio::task::yield_now().await;
+            }
+            has_returned.send(()).unwrap();
+            was_closed.wait();
+            Ok("billed")
+        });
+        let run = Run::new(work, Treatment::default(), Arc::default(), TaskTracker::new());
+        let mut call = pin!(Supervisor { guest: "g", deadline: None, account: Some(&account), is_measured: false }.watch(run));
+        // The test never waits in tokio, so its clock stands still.
+        while returned.recv_timeout(Duration::from_millis(1)).is_err() {
+            assert!(poll_immediate(&mut call).await.is_none());
+        }
+        assert!(poll_immediate(&mut call).await.is_none());
+        account.close(TenantClosed::ShutDown { tenant: "a".into() });
+        assert!(poll_immediate(&mut call).await.is_none());
+        closed.wait();
+        let end = loop {
+            match poll_immediate(&mut call).await {
+                Some(end) => break end,
+                None => thread::yield_now(),
+            }
+        };
+        assert_eq!(end.unwrap(), "billed");
     }
 }
