@@ -8,6 +8,8 @@ use clap::ValueEnum;
 /// A check that `lint` and `test` leave out. Each can run alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Check {
+    /// The programs of the last release still compile.
+    LastRelease,
     /// The programs of each release still compile.
     Compatibility,
     /// Released applications run with the present SDKs.
@@ -77,15 +79,7 @@ pub(crate) enum Check {
 }
 
 /// The checks that every change gets.
-const QUICK: [Check; 7] = [
-    Check::Compatibility,
-    Check::ReleasedApplications,
-    Check::Chaos,
-    Check::Search,
-    Check::RedisAlone,
-    Check::Python,
-    Check::Typescript,
-];
+const QUICK: [Check; 6] = [Check::LastRelease, Check::Chaos, Check::Search, Check::RedisAlone, Check::Python, Check::Typescript];
 
 /// Changed paths by their starts, and the further checks that they need. All rows that match count.
 ///
@@ -95,6 +89,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
     use Check::*;
     &[
         (&["docs/", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "RELEASING.md", "SECURITY.md"], &[]),
+        (&["host/", "guest-sdk/", "tests/released/"], &[Compatibility, ReleasedApplications]),
         (&["host/", "guest-sdk/src/"], &[Semver, Rustdoc, PackagesAlone, PackedPackages, OtherSystems]),
         (&["host/"], &[Soak, Dashboard, BenchPeers]),
         (&["host/", "cli/", "tests/released/"], &[ReleasedTests]),
@@ -214,6 +209,14 @@ mod tests {
         let plan = Plan::for_changes(["host/src/store/redis/scripts/renew.lua", "deny.toml"]);
         assert!([Check::Chaos, Check::Soak, Check::OtherServers, Check::Dependencies].iter().all(|check| plan.has(*check)));
         assert!(plan.left_out().any(|check| check == Check::PythonComponents));
+    }
+
+    #[test]
+    fn plan_for_a_change_of_the_library_or_an_sdk_checks_all_releases() {
+        for path in ["host/cbor/src/lib.rs", "guest-sdk/src/lib.rs", "guest-sdk/python/pyproject.toml", "wit/worlds.wit"] {
+            let plan = Plan::for_changes([path]);
+            assert!(plan.has(Check::Compatibility) && plan.has(Check::ReleasedApplications), "{path}");
+        }
     }
 
     #[test]

@@ -100,6 +100,7 @@ fn work_of(check: Check) -> Work {
         Check::Oras => Work::Jobs(|steps| exchange_with_oras(steps).map(Vec::from_iter)),
         Check::Dashboard => Work::Jobs(|steps| deploy::dashboard(steps).map(Vec::from_iter)),
         Check::Scheduler => Work::Beside(scheduler),
+        Check::LastRelease => Work::Beside(compatibility::programs_of_last_release),
         Check::Compatibility => Work::Beside(compatibility::programs),
         Check::Semver => Work::Beside(compatibility::public_items),
         Check::RedisAlone => Work::Beside(|steps| steps.step("the library with redis alone", || check_features(steps, "redis"))),

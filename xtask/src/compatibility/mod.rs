@@ -27,8 +27,16 @@ pub(crate) fn run(steps: &Steps) -> Result<()> {
 
 /// Type-checks the programs of all releases.
 pub(crate) fn programs(steps: &Steps) -> Result<()> {
-    let title = "the programs of the releases";
-    if has_history(steps, title) { steps.step(title, || types::check(steps)) } else { Ok(()) }
+    check_types(steps, "the programs of the releases", &RELEASES)
+}
+
+/// The same for the last release alone, in a part of the time.
+pub(crate) fn programs_of_last_release(steps: &Steps) -> Result<()> {
+    check_types(steps, "the programs of the last release", &RELEASES[..1])
+}
+
+fn check_types(steps: &Steps, title: &str, releases: &[&str]) -> Result<()> {
+    if has_history(steps, title) { steps.step(title, || types::check(steps, releases)) } else { Ok(()) }
 }
 
 /// Runs released applications with the present SDKs. Some of their tests have deadlines in real time.

@@ -7,7 +7,6 @@ use anyhow::{Context as _, Result};
 use toml::{Table, Value};
 use xshell::cmd;
 
-use super::RELEASES;
 use crate::linked_workspace::{self, MEMBERS, extract, section, write};
 use crate::steps::Steps;
 use crate::toolchain::{self, WASM};
@@ -33,11 +32,11 @@ const PROGRAMS: [&str; 9] = [
 pub(super) const TEMPLATES: &str = "cli/templates/rust";
 
 /// Checks the unchanged sources of the releases against the current library and SDK. Their paths lead to the WIT of their own release.
-pub(super) fn check(steps: &Steps) -> Result<()> {
+pub(super) fn check(steps: &Steps, releases: &[&str]) -> Result<()> {
     let shell = steps.shell();
     let workspace = steps.target().join("released");
     let (mut members, mut guests) = (Vec::new(), Vec::new());
-    for release in RELEASES {
+    for release in releases {
         let root = workspace.join(release);
         extract(steps, release, &LEFT_OUT, &root)?;
         let files = cmd!(shell, "git ls-tree -r --name-only {release}").quiet().read()?;
