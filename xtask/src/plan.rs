@@ -66,7 +66,7 @@ pub(crate) enum Check {
     Semver,
     /// The documentation of all crates has no warnings.
     Rustdoc,
-    /// Each published package alone, and the library with each set of features.
+    /// Each published package alone, the library with each set of features, and its lints with the default ones.
     PackagesAlone,
     /// Guests from the packed crates, SDKs and program.
     PackedPackages,

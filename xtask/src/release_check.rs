@@ -214,6 +214,8 @@ fn check_alone(steps: &Steps) -> Result<()> {
     for (package, _) in package::PUBLISHED {
         cmd!(shell, "cargo check --package {package}").run()?;
     }
+    // The workspace turns on every feature, which hides code that is unused by default.
+    cmd!(shell, "cargo clippy --package bellwether --lib -- --deny warnings").run()?;
     for features in ["oci", "redis,http-cache,encryption", "redis", ""] {
         check_features(steps, features)?;
     }
