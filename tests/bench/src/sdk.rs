@@ -44,6 +44,16 @@ const TYPESCRIPT: [Call; 4] = [
 const FLASK: [(&str, &str, &str); 2] =
     [("sdk-python-flask", "python-values", "≤ 0.6 ×"), ("sdk-python-flask-warm-up", "python-values-warm", "≤ 0.4 ×")];
 
+/// The suffix of a plugin's case, its callers, and its reuse.
+const PLUGINS: [(&str, usize, u32); 6] = [
+    ("", 1, 1),
+    ("-64", 64, 1),
+    ("-network", 1, 1),
+    ("-reuse", 1, TEMPLATE_REUSE),
+    ("-64-reuse", 64, TEMPLATE_REUSE),
+    ("-reuse-network", 1, TEMPLATE_REUSE),
+];
+
 /// About how long a turn with values takes.
 const TURN: Duration = Duration::from_millis(150);
 
@@ -71,11 +81,12 @@ impl Bench<'_> {
         self.values("python", &PYTHON, report).await?;
         self.flask(report).await?;
         for language in ["python", "typescript"] {
-            for (suffix, callers) in [("", 1), ("-64", 64), ("-network", 1)] {
+            for (suffix, callers, reuse) in PLUGINS {
                 let case = format!("sdk-{language}-plugin{suffix}");
                 match self.guest(&format!("{language}-tickets")).filter(|_| report.wants(&case)) {
                     Some(plugin) => {
-                        report.print(&readme::time(&case, self.url, &plugin, self.serializer, callers, self.rounds).await?)?;
+                        let figure = readme::time(&case, self.url, &plugin, self.serializer, callers, reuse, self.rounds).await?;
+                        report.print(&figure)?;
                     }
                     None => report.skip(&case, &MISSING),
                 }

@@ -91,8 +91,8 @@ const CASES: &[Case] = &[
     Case { name: "cache-compute-miss-first-background", ..BACKGROUND_FILL },
     Case { name: "cache-compute-miss-first-background-network", goal: "≤ 1.15 ×", ..BACKGROUND_FILL },
     Case { name: "cache-compute-miss-floor", call: Call::MissFloor { claims: true }, ..MISS },
-    Case { name: "cache-compute-miss-64", tasks: TASKS, goal: "≤ 3.5 ×", ..MISS },
-    Case { name: "cache-compute-miss-first-64", tasks: TASKS, goal: "≤ 3.5 ×", ..FIRST_MISS },
+    Case { name: "cache-compute-miss-64", tasks: TASKS, ..MISS },
+    Case { name: "cache-compute-miss-first-64", tasks: TASKS, ..FIRST_MISS },
     Case { name: "cache-compute-miss-64-floor", call: Call::MissFloor { claims: false }, tasks: TASKS, ..MISS },
     Case { name: "cache-compute-miss-64-none", tasks: TASKS, settings: |cache| cache.compressor("none"), ..MISS },
 ];

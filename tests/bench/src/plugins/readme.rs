@@ -66,10 +66,11 @@ pub(crate) async fn time(
     plugin: &Path,
     serializer: &Path,
     callers: usize,
+    reuse: u32,
     rounds: usize,
 ) -> Result<Figure> {
     let (route, rounds) = (Route::of(case, url).await?, rounds * 2);
-    let mut command = service(&route, plugin, Some(serializer), 1)?;
+    let mut command = service(&route, plugin, Some(serializer), reuse)?;
     command.args(["plugin", "native", &format!("--callers={callers}"), &format!("--rounds={rounds}")]);
     let [(rate, cost), (native_rate, native_cost)]: [(f64, Cost); 2] = counted::output(&mut command).await?;
     let figure = Figure::new(case, "µs", (1e6 / rate, 1e6 / native_rate), rounds).costs([cost, native_cost], &route);
