@@ -8,7 +8,7 @@ use wasmtime::{Engine, Store};
 
 use super::call::compute_threads::{Placement, Run};
 use super::call::scheduler::Treatment;
-use super::call::supervisor::{Deadline, Supervisor};
+use super::call::supervisor::{Deadline, Returned, Supervisor};
 use super::error::GuestError;
 use super::instance::heap::keeping_turns;
 use super::instance::limits::GuestMeter;
@@ -101,7 +101,7 @@ impl GuestLimiter {
             let _ticking = ticker.keep_ticking();
             let end = keeping_turns(call(&mut store).as_mut(), &ticker, None).await;
             match end {
-                Ok(returned) => Ok((store, returned)),
+                Ok(returned) => Ok(Returned { value: (store, returned), was_open: true }),
                 Err(why) => {
                     let meter = meter(store.data_mut());
                     Err(GuestError::of_trap(&guest, &meter.explain(&why).unwrap_or(why), meter.refusal(), ""))

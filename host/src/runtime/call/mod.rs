@@ -22,7 +22,7 @@ use self::ranking::{Ranking, Shedding, earlier_limit};
 use self::refusal::Overload;
 use self::route::Route;
 use self::scheduler::Treatment;
-use self::supervisor::{Deadline, Supervisor};
+use self::supervisor::{Deadline, Returned, Supervisor};
 use super::load::Loaded;
 use super::{GuestError, metrics};
 use crate::account::Account;
@@ -136,7 +136,7 @@ impl<R> Drop for RunningCall<R> {
 }
 
 impl<R> Future for RunningCall<R> {
-    type Output = Result<R, GuestError>;
+    type Output = Result<Returned<R>, GuestError>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { work, call: Call { context, .. }, account } = self.get_mut();
@@ -145,6 +145,7 @@ impl<R> Future for RunningCall<R> {
         account.check_processor_time().map_err(|quota| GuestError::quota(context.caller.guest(), quota))?;
         let _measured = account.measure();
         // A removal during the poll is also the cause of a trap.
-        context.compute(|| work.as_mut().poll(cx))?.map_err(|why| check_open().err().unwrap_or(why))
+        let end = context.compute(|| work.as_mut().poll(cx))?.map_err(|why| check_open().err().unwrap_or(why));
+        end.map_ok(|value| Returned { value, was_open: account.check_open().is_ok() })
     }
 }

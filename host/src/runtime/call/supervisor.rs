@@ -45,6 +45,13 @@ impl Deadline {
     }
 }
 
+/// What guest code has returned.
+pub(crate) struct Returned<R> {
+    pub(crate) value: R,
+    /// Whether its tenant was open until then. If not, the value may only tell of a call that the closing has refused.
+    pub(crate) was_open: bool,
+}
+
 /// What can end a call from outside.
 pub(crate) struct Supervisor<'a> {
     pub(crate) guest: &'a str,
@@ -56,10 +63,10 @@ pub(crate) struct Supervisor<'a> {
 
 impl Supervisor<'_> {
     /// Waits until guest code ends, or has to end.
-    pub(crate) async fn watch<R: Send + 'static>(self, mut run: Run<Result<R, GuestError>>) -> Result<R, GuestError> {
+    pub(crate) async fn watch<R: Send + 'static>(self, mut run: Run<Result<Returned<R>, GuestError>>) -> Result<R, GuestError> {
         // Most short calls never wait, so nobody else needs to reach them.
         if let Some(end) = poll_immediate(&mut run).await {
-            return end;
+            return end.map(|returned| returned.value);
         }
         let (alarm, timer) = self.deadline.map(|it| at_home(|| ((it, Handle::current()), sleep_until(it.at)))).unzip();
         let StopOnDrop(shared) = &StopOnDrop(Arc::new(SharedRun { run: Mutex::new(run), caller: AtomicWaker::new(), alarm }));
@@ -89,13 +96,13 @@ impl Supervisor<'_> {
             lock(&shared.run).stop();
             let stopped = Box::pin(timeout(LAST_EPOCH, poll_fn(|cx| lock(&shared.run).poll_stopped(cx)))).await;
             // A call frees its permits before its result arrives, so a shutdown that has waited for it can come in between.
-            if let Ok(Some(Ok(result))) = stopped
+            if let Ok(Some(Ok(Returned { value, was_open: true }))) = stopped
                 && self.check_deadline().is_ok()
             {
-                return Ok(result);
+                return Ok(value);
             }
         }
-        end.flatten()
+        end.flatten().map(|returned| returned.value)
     }
 
     fn check_deadline(&self) -> Result<(), GuestError> {
@@ -150,7 +157,7 @@ impl<T> Drop for StopOnDrop<T> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use std::sync::{Barrier, mpsc};
+    use std::sync::mpsc;
     use std::thread;
 
     use tokio_util::task::TaskTracker;
@@ -158,41 +165,49 @@ mod tests {
     use super::*;
     use crate::account::TenantQuotas;
     use crate::error::TenantClosed;
+    use crate::runtime::call::compute_threads::Clock;
     use crate::runtime::call::scheduler::Treatment;
+
+    /// Shuts down while a call is in its last poll on the threads. This never waits in tokio, so a paused clock stands still.
+    async fn shut_down_in_last_poll(was_open: bool) -> Result<&'static str, GuestError> {
+        let account = Account::new("a", TenantQuotas::default(), false, None);
+        let ((is_ending, ending), (is_closed, closed)) = (mpsc::channel(), mpsc::channel());
+        let home = thread::current().id();
+        let work = Box::pin(async move {
+            for _ in 0..2 {
+                let clock = Clock::of_thread();
+                while clock.elapsed() < Duration::from_millis(16) {}
+                tokio::task::yield_now().await;
+            }
+            assert_ne!(thread::current().id(), home, "a call that computes moves to the threads");
+            is_ending.send(()).unwrap();
+            closed.recv().unwrap();
+            Ok(Returned { value: "billed", was_open })
+        });
+        let run = Run::new(work, Treatment::default(), Arc::default(), TaskTracker::new());
+        let mut call = pin!(Supervisor { guest: "g", deadline: None, account: Some(&account), is_measured: false }.watch(run));
+        while ending.recv_timeout(Duration::from_millis(1)).is_err() {
+            assert!(poll_immediate(&mut call).await.is_none());
+        }
+        account.close(TenantClosed::ShutDown { tenant: "a".into() });
+        assert!(poll_immediate(&mut call).await.is_none());
+        is_closed.send(()).unwrap();
+        loop {
+            match poll_immediate(&mut call).await {
+                Some(end) => return end,
+                None => thread::yield_now(),
+            }
+        }
+    }
 
     /// A shutdown that waits for calls begins when they free their permits. Their results reach the callers a little later.
     #[tokio::test(start_paused = true)]
     async fn call_that_has_returned_keeps_its_result_at_a_shutdown() {
-        let account = Account::new("a", TenantQuotas::default(), false, None);
-        let ((has_returned, returned), closed) = (mpsc::channel(), Arc::new(Barrier::new(2)));
-        let (home, was_closed) = (thread::current().id(), Arc::clone(&closed));
-        let work = Box::pin(async move {
-            // It computes until it has moved to the threads.
-            while thread::current().id() == home {
-                let began = std::time::Instant::now();
-                while began.elapsed() < Duration::from_millis(5) {}
-                tokio::task::yield_now().await;
-            }
-            has_returned.send(()).unwrap();
-            was_closed.wait();
-            Ok("billed")
-        });
-        let run = Run::new(work, Treatment::default(), Arc::default(), TaskTracker::new());
-        let mut call = pin!(Supervisor { guest: "g", deadline: None, account: Some(&account), is_measured: false }.watch(run));
-        // The test never waits in tokio, so its clock stands still.
-        while returned.recv_timeout(Duration::from_millis(1)).is_err() {
-            assert!(poll_immediate(&mut call).await.is_none());
-        }
-        assert!(poll_immediate(&mut call).await.is_none());
-        account.close(TenantClosed::ShutDown { tenant: "a".into() });
-        assert!(poll_immediate(&mut call).await.is_none());
-        closed.wait();
-        let end = loop {
-            match poll_immediate(&mut call).await {
-                Some(end) => break end,
-                None => thread::yield_now(),
-            }
-        };
-        assert_eq!(end.unwrap(), "billed");
+        assert_eq!(shut_down_in_last_poll(true).await.unwrap(), "billed");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn call_that_returns_after_a_shutdown_is_closed() {
+        assert!(matches!(shut_down_in_last_poll(false).await, Err(GuestError::Closed { .. })));
     }
 }
