@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use xshell::cmd;
 
 use crate::conda;
@@ -13,7 +13,7 @@ const MDBOOK: (&str, &str) = ("mdbook", "0.5.2");
 const LYCHEE: (&str, &str) = ("lychee", "0.23.0");
 /// pdoc evaluates the imports that the SDK has only for type checkers.
 const PDOC: [&str; 2] = ["pdoc==16.0.0", "typing_extensions"];
-const NPM_PACKAGES: [&str; 3] = ["@mermaid-js/tiny@12.4.0", "typedoc@0.28.20", "typescript@6.0.3"];
+const NPM_PACKAGES: [&str; 4] = ["@mermaid-js/tiny@12.4.0", "minisearch@7.3.0", "typedoc@0.28.20", "typescript@6.0.3"];
 
 /// The settings of the site, and the program that arranges its pages.
 const SOURCES: &str = "xtask/site";
@@ -54,7 +54,9 @@ fn work(steps: &Steps) -> PathBuf {
 fn build(steps: &Steps) -> Result<()> {
     let (shell, work, api) = (steps.shell(), work(steps), site(steps).join("api"));
     let install = cmd!(shell, "npm install --loglevel error --no-audit --no-fund --prefix {work} {NPM_PACKAGES...}");
-    steps.step("installing Mermaid and TypeDoc", || install.run().context("the site needs Node.js 20 or later, with npm"))?;
+    steps.step("installing Mermaid, MiniSearch and TypeDoc", || {
+        install.run().context("the site needs Node.js 20 or later, with npm")
+    })?;
     // mdBook empties the site, so it comes first.
     steps.step("the manual", || manual(steps))?;
     let typedoc = cmd!(shell, "{work}/node_modules/.bin/typedoc --options {SOURCES}/typedoc.json --out {api}/typescript");
@@ -78,7 +80,27 @@ fn manual(steps: &Steps) -> Result<()> {
         shell.copy_file(Path::new(SOURCES).join(file), &book)?;
     }
     shell.copy_file(work(steps).join("node_modules/@mermaid-js/tiny/dist/mermaid.tiny.js"), book.join("src/mermaid.js"))?;
-    Ok(cmd!(shell, "{mdbook} build {book} --dest-dir {site}").run()?)
+    cmd!(shell, "{mdbook} build {book} --dest-dir {site}").run()?;
+    adapt_search(steps, &book)
+}
+
+/// Joins `search.js` to the scripts of mdBook's search, which has no setting for that.
+fn adapt_search(steps: &Steps, book: &Path) -> Result<()> {
+    /// The words that mdBook highlights. The "a" of a question would mark that letter all over the page.
+    const ALL_WORDS: &str = "searchterm.split(' ')";
+    let (shell, files) = (steps.shell(), steps.shell().read_dir(site(steps))?);
+    let script = |start: &str| {
+        let found = files.iter().find(|file| file.file_name().is_some_and(|name| name.to_string_lossy().starts_with(start)));
+        found.with_context(|| format!("mdBook has written no {start}….js: use version {}", MDBOOK.1))
+    };
+    let (index, searcher) = (script("searchindex-")?, script("searcher-")?);
+    let library = work(steps).join("node_modules/minisearch/dist/umd/index.js");
+    let parts = [index, &library, &book.join("questions.js"), &Path::new(SOURCES).join("search.js")];
+    shell.write_file(index, parts.iter().map(|part| shell.read_file(part)).collect::<Result<Vec<_>, _>>()?.join("\n"))?;
+
+    let code = shell.read_file(searcher)?;
+    ensure!(code.contains(ALL_WORDS), "{} lacks `{ALL_WORDS}`: use mdBook {}", searcher.display(), MDBOOK.1);
+    Ok(shell.write_file(searcher, code.replace(ALL_WORDS, "searchindex.keywords(searchterm)"))?)
 }
 
 fn python(steps: &Steps, to: &Path) -> Result<()> {

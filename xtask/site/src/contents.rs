@@ -46,12 +46,10 @@ impl Part {
 }
 
 fn pages(cell: &str) -> Vec<(String, String)> {
-    let pages = links::find(cell).into_iter().filter_map(|link| {
-        let title = cell[..link.place.start].strip_suffix("](")?.rsplit_once('[')?.1;
-        let (path, anchor) = links::resolve(FRONT, &cell[link.place])?;
-        anchor.is_empty().then(|| (capitalised(title), path))
-    });
-    pages.collect()
+    links::named(FRONT, cell)
+        .filter(|(.., anchor)| anchor.is_empty())
+        .map(|(title, path, _)| (capitalised(title), path))
+        .collect()
 }
 
 fn capitalised(text: &str) -> String {

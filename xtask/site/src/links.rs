@@ -28,6 +28,15 @@ pub(crate) fn find(page: &str) -> Vec<Link> {
     links
 }
 
+/// The text, the path and the `#anchor` of each link that stays in the repository. `text` is a part of this page.
+pub(crate) fn named<'a>(page: &'a str, text: &'a str) -> impl Iterator<Item = (&'a str, String, &'a str)> {
+    find(text).into_iter().filter_map(|link| {
+        let name = text[..link.place.start].strip_suffix("](")?.rsplit_once('[')?.1;
+        let (path, anchor) = resolve(page, &text[link.place])?;
+        Some((name, path, anchor))
+    })
+}
+
 /// The page with other targets. `replace` also learns whether the target is an image.
 pub(crate) fn rewrite(page: &str, mut replace: impl FnMut(&str, bool) -> String) -> String {
     let (mut rewritten, mut done) = (String::new(), 0);

@@ -13,6 +13,7 @@ mod book;
 mod contents;
 mod links;
 mod mentions;
+mod questions;
 mod wit;
 
 /// Texts by their paths. The separator is `/`, as in Git and in links.
@@ -33,7 +34,9 @@ fn main() -> Result<()> {
             write(&to.join("mentions").join(format!("{path}.html")), page)?;
         }
     }
-    Ok(())
+    let faq =
+        texts.get(questions::FAQ).with_context(|| format!("the search needs {}, which Git does not track", questions::FAQ))?;
+    write(&to.join("questions.js"), questions::script(faq))
 }
 
 /// The files of text, and the paths of the others. Only what Git tracks counts, so that no stray file reaches the site.
