@@ -23,6 +23,7 @@
     "stampede dogpile",
     "outgoing outbound",
     "skew drift",
+    "licence license",
     "latency overhead",
     "zstd zstandard",
     "shell cli",
