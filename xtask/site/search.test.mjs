@@ -108,13 +108,15 @@ for (const start of ["elasticlunr-", "searchindex-"]) {
 const { index, doc_urls: urls } = page.window.search;
 const search = page.elasticlunr.Index.load(index);
 
+const firstThree = (query) => search.search(query).slice(0, 3);
+
 /** Pages of the manual have no folder, and the others begin with a slash. */
 const section = ({ ref }) => `/${urls[ref]}`.replace(/^\/docs\//, "").replace(".html", "");
 
 for (const [reader, questions] of Object.entries(QUESTIONS)) {
   test(`search answers 18 of 20 questions of ${reader} within three results`, (context) => {
     const missed = Object.entries(questions).flatMap(([query, answers]) => {
-      const found = search.search(query).slice(0, 3).map(section);
+      const found = firstThree(query).map(section);
       return found.some((it) => answers.split(" ").includes(it)) ? [] : [`"${query}" finds ${found.join(", ")}`];
     });
     missed.forEach((line) => context.diagnostic(line));
@@ -124,9 +126,27 @@ for (const [reader, questions] of Object.entries(QUESTIONS)) {
 
 test("each question of the FAQ finds its own answer within three results", () => {
   const isAnswer = (target) => ({ ref }) => urls[ref] === target || urls[ref].startsWith(`${target}#`);
-  const missed = page.window.search.questions.filter(([question, target]) => !search.search(question).slice(0, 3).some(isAnswer(target)));
+  const missed = page.window.search.questions.filter(([question, target]) => !firstThree(question).some(isAnswer(target)));
   assert.ok(page.window.search.questions.length > 0);
   assert.equal(missed.join("\n"), "");
+});
+
+test("each message on the page for troubleshooting finds that page", () => {
+  const rows = readFileSync(new URL("../../docs/troubleshooting.md", import.meta.url), "utf8").matchAll(/^\| `([^`]+)`/gm);
+  const messages = [...rows].map(([, message]) => message);
+  assert.ok(messages.length > 0);
+  assert.deepEqual(messages.filter((message) => !firstThree(message).some((it) => section(it).startsWith("troubleshooting#"))), []);
+});
+
+test("the name of a setting or a function finds a section that has it", () => {
+  const names = ["max_wait", "while_held", "get_many", "with_policy", "http_response", "BELLWETHER_STORE"];
+  assert.deepEqual(names.filter((name) => !search.search(name)[0].doc.body.includes(name)), []);
+});
+
+test("an incomplete last word finds what the whole word finds", () => {
+  for (const word of ["plugin", "configuration", "watchdog", "fencing"]) {
+    assert.equal(firstThree(word.slice(0, -1)).map(section).join(), firstThree(word).map(section).join());
+  }
 });
 
 test("pages highlight only the words of a question that say something", () => {

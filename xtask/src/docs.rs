@@ -94,9 +94,15 @@ fn adapt_search(steps: &Steps, book: &Path) -> Result<()> {
         found.with_context(|| format!("mdBook has written no {start}….js: use version {}", MDBOOK.1))
     };
     let (index, searcher) = (script("searchindex-")?, script("searcher-")?);
-    let library = work(steps).join("node_modules/minisearch/dist/umd/index.js");
-    let parts = [index, &library, &book.join("questions.js"), &Path::new(SOURCES).join("search.js")];
-    shell.write_file(index, parts.iter().map(|part| shell.read_file(part)).collect::<Result<Vec<_>, _>>()?.join("\n"))?;
+    let library = work(steps).join("node_modules/minisearch");
+    let parts = [
+        shell.read_file(index)?,
+        format!("/* MiniSearch\n{}*/", shell.read_file(library.join("LICENSE.txt"))?),
+        shell.read_file(library.join("dist/umd/index.js"))?,
+        shell.read_file(book.join("questions.js"))?,
+        shell.read_file(Path::new(SOURCES).join("search.js"))?,
+    ];
+    shell.write_file(index, parts.join("\n"))?;
 
     let code = shell.read_file(searcher)?;
     ensure!(code.contains(ALL_WORDS), "{} lacks `{ALL_WORDS}`: use mdBook {}", searcher.display(), MDBOOK.1);
