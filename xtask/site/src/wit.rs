@@ -1,7 +1,7 @@
 //! The reference of the WIT. Each interface has a page of its own, because the generator gives types of one name the same anchor.
 
 use anyhow::{Context as _, Result};
-use wit_bindgen_core::wit_parser::{InterfaceId, Resolve};
+use wit_bindgen_core::wit_parser::{InterfaceId, Resolve, Type, TypeDefKind};
 
 use crate::book::wit_page;
 
@@ -40,13 +40,18 @@ fn describe(mut resolve: Resolve, interface: InterfaceId) -> Result<String> {
     let (_, part) = whole.split_once(&format!("Import interface {id}\n")).context("the generator has left it out")?;
 
     let mut page = format!("# `{id}`\n{part}");
-    // A type from another interface would link to itself.
+    // A type from another interface, and a name for bytes, would be shown as a link to itself.
     for (name, &used) in &resolve.interfaces[interface].types {
-        if let Some(owner) = resolve.type_interface_dep(used) {
-            let (owner, anchor) = (name_of(&resolve, owner)?, name.replace('-', "_"));
-            let link = format!("\nIt comes from [`{owner}`]({}#{anchor}).\n", wit_page(&owner));
-            page = page.replace(&format!("\n[`{name}`](#{anchor})\n"), &link);
-        }
+        let anchor = name.replace('-', "_");
+        let meaning = if let Some(owner) = resolve.type_interface_dep(used) {
+            let owner = name_of(&resolve, owner)?;
+            format!("It comes from [`{owner}`]({}#{anchor}).", wit_page(&owner))
+        } else if resolve.types[used].kind == TypeDefKind::List(Type::U8) {
+            "`list<u8>`".to_owned()
+        } else {
+            continue;
+        };
+        page = page.replace(&format!("\n[`{name}`](#{anchor})\n"), &format!("\n{meaning}\n"));
     }
     for (name, _) in resolve.interfaces[interface].functions.iter().filter(|(_, function)| function.kind.is_async()) {
         page = page.replace(&format!("`{name}: func`"), &format!("`{name}: async func`"));
