@@ -1,12 +1,13 @@
 // Asks the search of the built site, with the site's own index, library and settings. SITE names its folder.
 //
 // Language models wrote the queries without seeing the manual. The sections that answer them are model-labelled. Headings and
-// the FAQ were then adapted to the queries, so this test guards against regressions. New queries can do worse.
+// the FAQ were then adapted to all sets but the last. New queries can do worse.
 
 import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
 import { env } from "node:process";
 import { test } from "node:test";
+import { URL } from "node:url";
 import { createContext, runInContext } from "node:vm";
 
 const QUESTIONS = {
@@ -97,6 +98,28 @@ const QUESTIONS = {
     "How do I limit each user to 100 requests a minute?": "rate-limits#distributed-rate-limiting",
     "Does clock drift between servers affect locks or rate limits?": "locks#fencing-tokens-what-no-lock-can-promise reference/caches#clock-skew reference/locks#what-every-lock-promises",
     "Can a counter be incremented twice if a request is retried?": "updates#after-an-error reference/caches#updates",
+  },
+  "the builder of a platform": {
+    "How do I install bellwether and connect it to my Redis server?": "/index#install connecting#connecting-to-redis",
+    "How do I load and run a customer's plugin from my Rust host?": "embedding#run-guests embedding#call-plugins",
+    "How do I compile a Python or TypeScript plugin to WebAssembly?": "languages#components-in-python-typescript-c-and-go",
+    "How do I acquire a lock with a timeout from inside a plugin?": "reference/python#distributed-locks reference/typescript#distributed-locks /guest-sdk/python/index#distributed-locks /guest-sdk/typescript/index#distributed-locks",
+    "How long until a lock is released after a plugin crashes?": "locks#distributed-locks guests#limits-and-timeouts",
+    "How does my code find out that a lock was lost because renewal failed?": "locks#the-guard-renew-extend-and-release-a-lock",
+    "Do locks give me fencing tokens?": "locks#fencing-tokens-what-no-lock-can-promise",
+    "Are locks still safe during a Redis failover?": "failover#safety-of-locks-and-caches-during-a-failover",
+    "Does it work with Redis Cluster?": "connecting#connecting-to-redis connecting#redis-cluster-and-hash-tags",
+    "How do I keep one customer from reading another customer's keys?": "reference/tenants#what-a-tenant-has-for-itself",
+    "How do I limit how much memory a plugin can use?": "guests#limits-and-timeouts",
+    "How do I stop a plugin that runs forever?": "guests#limits-and-timeouts",
+    "How do I control which hosts a plugin can reach over the network?": "reference/guests#hosts-the-egress-allowlist",
+    "How do I cap how much data each customer stores in Redis?": "tenants#quotas",
+    "How do I make only one caller recompute an expired cache value?": "caches#cache-stampede-protection-singleflight",
+    "How do I invalidate a cache entry when the data changes?": "caches#invalidation-by-tags caches#delete-or-invalidate-by-prefix",
+    "How do I set a rate limit per customer?": "rate-limits#distributed-rate-limiting",
+    "How do I increment a counter atomically to track usage for billing?": "updates#change-a-value-compare-and-swap",
+    "What happens to plugin calls when Redis is down?": "caches#while-the-store-is-unavailable connecting#when-redis-is-down",
+    "How do I export metrics to Prometheus?": "reference/metrics#prometheus-metrics monitoring#monitoring-with-prometheus-grafana-and-top",
   },
 };
 
