@@ -14,7 +14,7 @@ from mirror import Mirror
 from bellwether_guest import Cache, testing
 from bellwether_guest._memory import caches, checks
 
-LAST_RELEASE = "ec01f2b5"
+LAST_RELEASE = "5d042e56"
 
 pytest.register_assert_rewrite("cases", "update_cases")
 

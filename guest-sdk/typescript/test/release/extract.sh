@@ -3,7 +3,7 @@
 set -e
 rm -rf build/release
 mkdir -p build/release/node_modules
-release=${RELEASE:-ec01f2b5}
+release=${RELEASE:-5d042e56}
 if git cat-file -e "$release"; then
   git -C .. archive --output "$PWD/build/release/sdk.tar" "$release" package.json src
   tar -xf build/release/sdk.tar -C build/release
