@@ -1,5 +1,6 @@
 //! Acquires a lock: with one attempt at the store, and then as a waiter in the queue.
 
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,9 @@ use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::options::HandoffLease;
 use super::quorum::{ConfirmTarget, ConfirmTime, EarlyPoll, confirm, route};
+use super::stake::{Stake, TakeBacks};
 use super::time_limit::TimeLimit;
+use super::wait_queue::queue::HandoffOffer;
 use super::wait_queue::{DirectAttempt, FullLease, TokenInUse, WaiterHandle, Wakeup};
 use super::{Lock, metrics, runtime};
 use crate::clock::{Millis, Wait, after};
@@ -22,39 +25,74 @@ use crate::error::{Error, Limit, LossReason, NotHeld, Unavailable, UnavailableRe
 use crate::names::LockKeys;
 use crate::store::{AcquireRequest, Attempt, QueueMode, Renewal, Route, Token};
 use crate::util::backoff::{back_off, random};
+use crate::util::supervisor::Ticket;
 
-/// Acquires the lock; see [`Lock::acquire`]. The futures that a free lock does not need are boxed, to keep this one small.
+/// Acquires the lock; see [`Lock::acquire`].
 pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Error> {
     let store = lock.shared.queues.store();
-    let limit = &TimeLimit::new(wait, store, Instant::now());
-    let mut failures = 0;
+    let mut limit = TimeLimit::new(wait, store, Instant::now());
+    let (mut failures, mut take_backs) = (0, TakeBacks::default());
     loop {
         let token = Token::of(&lock.holder)?;
-        let mut pending = PendingAcquire::new(lock, token.clone())?;
-        pending.quorum_token = lock.options.quorum.map(|_| &token);
-        let Some((fence, lease)) = limit.bound(store, pin!(pending.obtain(limit))).await? else {
-            return Ok(None);
-        };
-        if lock.options.quorum.is_none() {
-            return Ok(pending.into_guard(fence, lease));
+        let mut call = take_backs.supervise(lock, &[], lock.request(token.clone()))?;
+        let ticket = call.ticket();
+        let outcome = call.run(pin!(acquire_with_token(lock, &token, &limit, ticket))).await;
+        match outcome {
+            Ok(Break(result)) => return result,
+            Ok(Continue(())) => {
+                let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
+                failures += 1;
+                let pause = after(Instant::now(), back_off(failures, random()));
+                sleep_until(limit.deadline.map_or(pause, |deadline| deadline.min(pause))).await;
+            }
+            Err((taken_over, _)) => {
+                take_backs.count(taken_over);
+                limit = limit.resumed(store, Instant::now());
+            }
         }
-        // Replicas can take long, and the queue does not know that they are asked.
-        let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
-        let confirmed = limit.for_replicas().bound(store, Box::pin(pending.reach_quorum(limit, fence, lease)).as_mut()).await;
-        if let Ok(Some((fence, lease))) = confirmed {
-            return Ok(pending.into_guard(fence, lease));
+    }
+}
+
+/// Continues if too few replicas have the lock. The futures that a free lock does not need are boxed, to keep this one small.
+async fn acquire_with_token(
+    lock: &Lock,
+    token: &Token,
+    limit: &TimeLimit,
+    ticket: Ticket<Stake>,
+) -> ControlFlow<Result<Option<Guard>, Error>> {
+    let store = lock.shared.queues.store();
+    let mut pending = match PendingAcquire::new(lock, token.clone(), Some(ticket)) {
+        Ok(pending) => pending,
+        Err(error) => return Break(Err(error)),
+    };
+    pending.quorum_token = lock.options.quorum.map(|_| token);
+    let obtained = limit.bound(store, pin!(pending.obtain(limit))).await;
+    let (fence, lease) = match obtained {
+        Ok(Some(obtained)) => obtained,
+        Ok(None) => {
+            if pending.leave_queue() {
+                let _ = limit.bound(store, Box::pin(pending.withdraw().map(Ok)).as_mut()).await;
+            }
+            return Break(Ok(None));
         }
-        // Not in the background: after an error, this process may be about to end.
-        let _ = limit.bound(store, Box::pin(pending.release_now().map(Ok)).as_mut()).await;
-        let is_over = limit.is_over();
-        match confirmed {
-            Err(error) if is_over || !may_pass(&error) => return Err(error),
-            Ok(_) if is_over => return Ok(None),
-            Ok(_) | Err(_) => {}
-        }
-        failures += 1;
-        let pause = after(Instant::now(), back_off(failures, random()));
-        sleep_until(limit.deadline.map_or(pause, |deadline| deadline.min(pause))).await;
+        Err(error) => return Break(Err(error)),
+    };
+    if lock.options.quorum.is_none() {
+        return Break(Ok(pending.into_guard(fence, lease)));
+    }
+    // Replicas can take long, and the queue does not know that they are asked.
+    let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
+    let confirmed = limit.for_replicas().bound(store, Box::pin(pending.reach_quorum(limit, fence, lease)).as_mut()).await;
+    if let Ok(Some((fence, lease))) = confirmed {
+        return Break(Ok(pending.into_guard(fence, lease)));
+    }
+    // Not in the background: after an error, this process may be about to end.
+    let _ = limit.bound(store, Box::pin(pending.release_now().map(Ok)).as_mut()).await;
+    let is_over = limit.is_over();
+    match confirmed {
+        Err(error) if is_over || !may_pass(&error) => Break(Err(error)),
+        Ok(_) if is_over => Break(Ok(None)),
+        Ok(_) | Err(_) => Continue(()),
     }
 }
 
@@ -65,12 +103,14 @@ pub(super) fn may_pass(error: &Error) -> bool {
 
 /// Takes over the lock that `old` holds; see [`Lock::adopt`].
 pub(super) async fn adopt(lock: &Lock, old: &Token) -> Result<Guard, Error> {
-    let mut pending = PendingAcquire::new(lock, Token::of(&lock.holder)?)?;
+    let mut pending = PendingAcquire::new(lock, Token::of(&lock.holder)?, None)?;
     pending.start_request();
-    pending.uncertain = true;
+    pending.exposure = Exposure::Lease;
     let new = pending.token()?;
     let answer = lock.shared.queues.store().adopt(&lock.keys, old, &new).await;
-    pending.uncertain = answer.as_ref().map_or_else(Error::may_have_happened, Option::is_some);
+    if !answer.as_ref().map_or_else(Error::may_have_happened, Option::is_some) {
+        pending.exposure = Exposure::Nothing;
+    }
     let Some(adopted) = answer? else { return Err(gone(lock)) };
     lock.shared.queues.mark_held(&lock.keys, &new);
     let lease = Lease::new(lock.options.lease, adopted.lease_left, pending.sent, Instant::now());
@@ -92,6 +132,15 @@ fn no_quorum(lock: &Lock) -> Error {
     Unavailable { store: lock.shared.queues.store().address().to_owned(), why: UnavailableReason::NoQuorum }.into()
 }
 
+/// The most that the store may have given to a token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Exposure {
+    Nothing,
+    /// A place in the queue, which can turn into a short grant at any time. Both end soon by themselves.
+    Place,
+    Lease,
+}
+
 /// An acquire under way. Dropping it releases its token if the store may have received it.
 pub(super) struct PendingAcquire<'a> {
     lock: &'a Lock,
@@ -106,40 +155,44 @@ pub(super) struct PendingAcquire<'a> {
     /// The token as a poll of replicas can borrow it, and the poll that has begun with the last attempt.
     quorum_token: Option<&'a Token>,
     early_poll: Option<EarlyPoll<'a>>,
-    /// Whether the outcome of a request is not known.
-    pub(super) uncertain: bool,
+    pub(super) exposure: Exposure,
     /// Set once the token may have a place in the store's queue.
     in_use: Option<TokenInUse>,
     waiter: Option<WaiterHandle>,
     /// When the store was told that this waiter is ready. That is done once, so a grant with the full lease was made later.
     ready_since: Option<Instant>,
     full_lease: FullLease,
+    /// Whether its acquire holds other names while it waits for this one.
+    pub(super) holds_others: bool,
+    /// `None` for an adoption, which never waits.
+    ticket: Option<Ticket<Stake>>,
 }
 
 impl<'a> PendingAcquire<'a> {
-    pub(super) fn new(lock: &'a Lock, token: Token) -> Result<Self, Error> {
-        let request = Some(AcquireRequest { token, lease: lock.options.lease, kept: lock.options.place_ttl });
+    pub(super) fn new(lock: &'a Lock, token: Token, ticket: Option<Ticket<Stake>>) -> Result<Self, Error> {
         Ok(Self {
             lock,
-            request,
+            request: Some(lock.request(token)),
             runtime: runtime()?,
             sent: Instant::now(),
             route: None,
             token_is_new: false,
             quorum_token: None,
             early_poll: None,
-            uncertain: false,
+            exposure: Exposure::Nothing,
             in_use: None,
             waiter: None,
             ready_since: None,
             full_lease: if lock.options.takes_full_grants() { FullLease::Wanted } else { FullLease::Never },
+            holds_others: false,
+            ticket,
         })
     }
 
     /// Records that a request is about to be sent.
     fn start_request(&mut self) {
         self.sent = Instant::now();
-        self.token_is_new = !self.uncertain;
+        self.token_is_new = self.exposure == Exposure::Nothing;
         self.route = route(self.lock.shared.queues.store(), &self.lock.keys, self.lock.options.quorum);
     }
 
@@ -159,7 +212,7 @@ impl<'a> PendingAcquire<'a> {
     async fn take(&mut self, limit: &TimeLimit) -> Result<Option<(u64, Lease)>, Error> {
         let lock = self.lock;
         // The token may already hold the lock.
-        let mut must_ask = limit.wait == Wait::None || self.uncertain;
+        let mut must_ask = limit.wait == Wait::None || self.exposure > Exposure::Nothing;
         loop {
             let mut queueing = QueueMode { joins: false, fair: lock.options.fair, brief: false };
             let direct = lock.shared.queues.begin_attempt(&lock.keys, self.token()?, lock.options.places, must_ask);
@@ -177,8 +230,7 @@ impl<'a> PendingAcquire<'a> {
                 Some(Wakeup::Granted { fence, sent, left }) => Some((fence, self.lease_of_grant(fence, sent, left))),
                 Some(Wakeup::HandedOff { fence, sent }) => self.lease_of_handoff(sent).map(|lease| (fence, lease)),
                 Some(Wakeup::TakenBack) => {
-                    // The drop releases the old token.
-                    *self = Self::new(lock, Token::of(&lock.holder)?)?;
+                    self.change_token()?;
                     None
                 }
                 Some(Wakeup::AskAgain) => None,
@@ -202,6 +254,16 @@ impl<'a> PendingAcquire<'a> {
             // The token may hold the lock, which only the store knows.
             must_ask = true;
         }
+    }
+
+    /// Begins again with a new token. The drop releases the old one.
+    fn change_token(&mut self) -> Result<(), Error> {
+        let (token, ticket) = (Token::of(&self.lock.holder)?, self.ticket.take());
+        if let Some(ticket) = &ticket {
+            ticket.change(|stake| stake.of_acquire().map(|stake| stake.request.token = token.clone()));
+        }
+        *self = Self::new(self.lock, token, ticket)?;
+        Ok(())
     }
 
     /// The lease of a grant. It needs no confirmation if the store has just made it in full.
@@ -238,7 +300,7 @@ impl<'a> PendingAcquire<'a> {
             self.in_use = Some(TokenInUse::begin(&request.token));
         }
         // If the outcome of one attempt is not known, the answer to a later one does not reveal it.
-        let was_uncertain = std::mem::replace(&mut self.uncertain, true);
+        let before = std::mem::replace(&mut self.exposure, Exposure::Lease);
         let answer = lock.shared.queues.store().attempt(&lock.keys, request, queueing).await;
         let now = Instant::now();
         let request = request.clone();
@@ -249,10 +311,11 @@ impl<'a> PendingAcquire<'a> {
             }
             Ok(answer) => {
                 direct.record_answer(answer, &request.token, self.sent);
-                // A place in the store's queue can turn into a grant at any time, as a missing answer can.
-                self.uncertain = was_uncertain || queueing.joins || matches!(answer, Attempt::Acquired { .. });
+                if matches!(answer, Attempt::Busy { .. }) {
+                    self.exposure = if queueing.joins { before.max(Exposure::Place) } else { before };
+                }
             }
-            Err(error) if !error.may_have_happened() => self.uncertain = was_uncertain,
+            Err(error) if !error.may_have_happened() => self.exposure = before,
             Err(_) => {}
         }
         answer
@@ -265,18 +328,22 @@ impl<'a> PendingAcquire<'a> {
         queueing: QueueMode,
         deadline: Option<Instant>,
     ) -> Option<Wakeup> {
-        let request = self.request.clone()?;
+        let (request, ticket) = (self.request.clone()?, self.ticket.as_ref()?);
         let Lock { shared, keys, options, .. } = self.lock;
         let token = request.token.clone();
+        // Before it joins, because the queue ends the rest when the waiter's turn comes.
+        ticket.set_resting(self.exposure < Exposure::Lease && !self.holds_others && !token.has_stray_request());
         let in_use = self.in_use.insert(TokenInUse::begin(&token));
-        let waiter = self.waiter.insert(shared.queues.join(self.lock, request, queueing, self.full_lease, &self.runtime));
+        let waiter =
+            self.waiter.insert(shared.queues.join(self.lock, request, queueing, self.full_lease, ticket.clone(), &self.runtime));
         // Not sooner: a grant for the place that was asked for may have arrived already.
         drop(direct);
         let reports = self.ready_since.is_none() && options.takes_full_grants();
         // The caller reports this itself: the queue's task would also report one that is no longer polled.
         let report = async {
             in_use.called().await;
-            self.ready_since = Some(Instant::now());
+            (self.ready_since, self.exposure) = (Some(Instant::now()), Exposure::Lease);
+            ticket.set_resting(false);
             if let Err(error) = shared.queues.store().report_ready(keys, &token).await {
                 tracing::debug!(lock = keys.name(), %error, "not reported as ready: the grant will be confirmed");
             }
@@ -299,7 +366,8 @@ impl<'a> PendingAcquire<'a> {
             let is_full = matches!(wakeup, Wakeup::Granted { fence, .. } if !options.fair && in_use.is_granted_in_full(*fence));
             self.full_lease = if is_full { FullLease::Offered } else { waiter.full_lease };
             self.waiter = None;
-            self.uncertain = true;
+            self.exposure = Exposure::Lease;
+            ticket.set_resting(false);
         }
         wakeup
     }
@@ -362,6 +430,27 @@ impl<'a> PendingAcquire<'a> {
         }
     }
 
+    /// Ends the wait. Returns whether the token may have a lease.
+    pub(super) fn leave_queue(&mut self) -> bool {
+        let left = self.waiter.take().map_or(Exposure::Nothing, |waiter| match waiter.leave() {
+            Some(false) => Exposure::Nothing,
+            Some(true) => Exposure::Place,
+            None => Exposure::Lease,
+        });
+        let is_stray = self.request.as_ref().is_some_and(|request| request.token.has_stray_request());
+        self.exposure = if is_stray { Exposure::Lease } else { self.exposure.max(left) };
+        self.exposure == Exposure::Lease
+    }
+
+    /// Releases what the token may have before the call returns, because its process may be about to end. The drop still repeats
+    /// the release, for a request that arrives late.
+    pub(super) async fn withdraw(&mut self) {
+        let Some(request) = &self.request else { return };
+        self.ticket.iter().for_each(|ticket| ticket.set_resting(false));
+        let release = HandoffOffer::release(None, &request.token, self.in_use.is_some().then_some(request));
+        let _ = self.lock.shared.queues.store().release(&self.lock.keys, release).await;
+    }
+
     /// Leaves the token to another guard that has it too.
     pub(super) fn transfer_token(mut self) {
         self.request = None;
@@ -377,13 +466,12 @@ impl<'a> PendingAcquire<'a> {
 
 impl Drop for PendingAcquire<'_> {
     fn drop(&mut self) {
-        if let Some(waiter) = self.waiter.take() {
-            self.uncertain |= waiter.leave();
-        }
-        let Some(request) = self.request.take_if(|request| self.uncertain || request.token.has_stray_request()) else { return };
+        let may_have_lease = self.leave_queue();
+        let Some(request) = self.request.take_if(|_| self.exposure > Exposure::Nothing) else { return };
         let until = PendingRelease::until(request.lease, None, Instant::now());
         let (token, withdraws) = (request.token.clone(), self.in_use.is_some().then_some(request));
-        let release = PendingRelease { lock: Arc::clone(&self.lock.keys), token, withdraws, until, may_arrive_late: true };
+        let release =
+            PendingRelease { lock: Arc::clone(&self.lock.keys), token, withdraws, until, may_arrive_late: true, may_have_lease };
         self.lock.shared.background.release(release, &self.lock.owner, &self.runtime);
     }
 }

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -13,14 +14,18 @@ use tokio::time::Instant;
 use super::background::release_and_hand_off;
 use super::lease::held::HeldState;
 use super::quorum::RenewalWaiter;
+use super::stake::Stake;
 use super::{LossReport, MultiGuard};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, LossReason};
 use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, LockKeys, ReleaseOutcome, Reply, Store, Token, check_adoptable};
 
-/// A held lock. Dropping it releases the lock in the background, on the runtime where it was acquired. If that runtime is gone,
-/// the lock is released when its lease ends.
+/// How long a call that releases a lock may stay unpolled, before the background does it. That is less than an offer.
+const RELEASE_PATIENCE: Duration = Duration::from_secs(2);
+
+/// A held lock. Dropping it releases the lock in the background, even if the runtime that acquired it idles or has ended. Await
+/// [`Guard::release`] or [`Locks::wait_idle`](super::Locks::wait_idle) before the process exits.
 ///
 /// Its methods can be called from many tasks at once. Once the lock is known to be lost, it stays lost.
 #[derive(Debug)]
@@ -194,8 +199,8 @@ impl Guard {
         self.held.loss(Instant::now())
     }
 
-    /// Releases the lock now. If the store cannot be reached, or if the future is dropped, the release continues in the
-    /// background.
+    /// Releases the lock now. If the store cannot be reached, or if the future is dropped or no longer polled, the release continues
+    /// in the background.
     ///
     /// # Errors
     /// [`Error::NotHeld`] if the lock was lost or released before; [`Error::Unavailable`] if the store cannot be reached.
@@ -204,7 +209,12 @@ impl Guard {
         let hold_span = held.give_up(LossReason::Released)?;
         let _unless_settled = ReleaseOnDrop { held };
         let span = step_span!(DEBUG, parent: &hold_span, "release", lock = self.name(), fence = self.fence());
-        spans::in_span(span, self.release_in_store()).await
+        let mut release = pin!(spans::in_span(span, self.release_in_store()));
+        let mut call = held.shared.background.supervise(Stake::Release(Arc::clone(held)), RELEASE_PATIENCE, &held.runtime);
+        match call.run(release.as_mut()).await {
+            Ok(released) | Err((_, Some(released))) => released,
+            Err((_, None)) => release.await,
+        }
     }
 
     async fn release_in_store(&self) -> Result<(), Error> {
@@ -219,6 +229,7 @@ impl Guard {
                 }
                 Ok(())
             }
+            _ if !has_gap && held.was_released_for_caller.load(Relaxed) => Ok(()),
             _ => Err(held.mark_gone()),
         }
     }

@@ -53,7 +53,7 @@ use self::wait_reason::RetryError;
 use crate::error::{Error, Invalid};
 use crate::names::{KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::spans::{self, ErrorType as _, step_span};
-use crate::store::{Store, Token};
+use crate::store::{AcquireRequest, Store, Token};
 use crate::telemetry::long_wait::{MentionedNames, watch};
 use crate::util::weak_set::WeakSet;
 
@@ -80,6 +80,7 @@ mod multi;
 mod options;
 mod owner;
 mod quorum;
+mod stake;
 #[cfg(test)]
 mod tests;
 mod time_limit;
@@ -237,10 +238,10 @@ impl Locks {
     }
 
     /// Waits until the background has finished: the releases of guards that were dropped and of acquires that were cancelled, and
-    /// the notifications of classes.
+    /// the notifications of classes. If an acquire that nobody polls may hold a lock, this also waits until that lock is taken back.
     ///
-    /// Await it before the runtime shuts down. Otherwise a lock whose release was not finished stays held until its lease ends.
-    /// Cancel the acquires that still wait before that, because a release can hand the lock to one of them.
+    /// Await it before the process exits. Otherwise a lock whose release was not finished stays held until its lease ends. Cancel the
+    /// acquires that are still polled before that, because a release can hand the lock to one of them.
     pub async fn wait_idle(&self) {
         self.shared.background.wait_idle().await;
     }
@@ -269,7 +270,8 @@ impl Lock {
     ///
     /// Locks are not re-entrant: a caller that holds the lock waits for itself. A wait of over 10 s is logged as a warning.
     ///
-    /// The future can be dropped at any await; a lock that it may have acquired by then is released in the background. While the
+    /// The future can be dropped at any await; a lock that it may have acquired by then is released in the background. If nobody
+    /// polls the future for about 3 s, such a lock is released too, and the future begins again at its next poll. While the
     /// store cannot be reached, it retries until `wait` is over. If the first attempt is still under way then, it is awaited, for
     /// at most the store's time-outs.
     ///
@@ -308,6 +310,10 @@ impl Lock {
     #[must_use]
     pub fn waiting_for(&self) -> Option<WaitReason> {
         self.retry_error.get().map(WaitReason::Store).or_else(|| self.shared.queues.wait_reason(&self.keys))
+    }
+
+    fn request(&self, token: Token) -> AcquireRequest {
+        AcquireRequest { token, lease: self.options.lease, kept: self.options.place_ttl }
     }
 
     /// The labels for metrics and spans.

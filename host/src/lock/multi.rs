@@ -1,21 +1,24 @@
 //! Locks over several names at once: all of them or none.
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join_all, select_all};
+use futures_util::FutureExt as _;
+use futures_util::future::{join, join_all, select_all};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-use super::acquire::{PendingAcquire, may_pass};
+use super::acquire::{Exposure, PendingAcquire, may_pass};
 use super::guard::while_not_lost;
 use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::long_wait::LockWaiter;
 use super::options::{HandoffLease, ValidatedOptions};
+use super::stake::{Stake, TakeBacks};
 use super::time_limit::TimeLimit;
 use super::wait_queue::TokenInUse;
 use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, WaitReason, metrics, runtime};
@@ -23,9 +26,10 @@ use crate::clock::{Millis, Wait, after};
 use crate::error::{Error, Invalid, Limit, LossReason};
 use crate::names::{LockKeys, LockMode};
 use crate::spans::{self, ErrorType as _, step_span};
-use crate::store::{AcquireRequest, AttemptAll, Token};
+use crate::store::{AcquireRequest, AttemptAll, Store, Token};
 use crate::telemetry::long_wait::watch;
 use crate::util::backoff::{back_off, random};
+use crate::util::supervisor::Ticket;
 
 /// The most names that one lock can have.
 const MAX_NAMES: usize = 100;
@@ -90,10 +94,7 @@ impl MultiLock {
         let span = step_span!(DEBUG, "acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
         first.owner.charge(names).inspect_err(|why| spans::fail(&span, why.error_type()))?;
         let (waiting, step) = (metrics::AcquireTimer::begin(labels), spans::RunningStep::of(&span));
-        let store = first.shared.queues.store();
-        let limit = &TimeLimit::new(wait, store, Instant::now());
-        let acquire = pin!(acquire(&self.locks, limit).instrument(span));
-        let acquire = pin!(limit.bound(store, acquire));
+        let acquire = pin!(acquire(&self.locks, wait).instrument(span));
         let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began(), acquire))).await;
         waiting.end(&outcome);
         step.end(&outcome);
@@ -226,44 +227,34 @@ impl MultiGuard {
 }
 
 /// Acquires all locks; see [`MultiLock::acquire`].
-async fn acquire(locks: &[Lock], limit: &TimeLimit) -> Result<Option<MultiGuard>, Error> {
+async fn acquire(locks: &[Lock], wait: Wait) -> Result<Option<MultiGuard>, Error> {
+    let (first, others) = locks.split_first().ok_or(Invalid::NoNames)?;
+    let (store, mut take_backs) = (first.shared.queues.store(), TakeBacks::default());
+    let mut limit = TimeLimit::new(wait, store, Instant::now());
     // The locks that it has must not end while it waits for the others.
     let renewed: Vec<_> = locks.iter().map(renewed).collect();
     loop {
-        let mut pending = PendingAcquireAll::new(locks, &renewed)?;
-        match pending.acquire_all(limit).await {
-            Ok(Some((fence, lease))) => return Ok(Some(pending.into_guard(fence, lease))),
-            Ok(None) if limit.is_over() => return Ok(None),
-            Err(error) if !may_pass(&error) || limit.is_over() => return Err(error),
-            Ok(None) | Err(_) => {}
-        }
-        if !pending.acquire_each(limit).await? {
-            return Ok(None);
-        }
-        let mut failures = 0;
-        loop {
-            match pending.acquire_all(limit).await {
-                Ok(Some((fence, lease))) => return Ok(Some(pending.into_guard(fence, lease))),
-                Ok(None) if limit.is_over() => return Ok(None),
-                // One was lost meanwhile. So it starts again, with a token that was not released yet.
-                Ok(None) => break,
-                Err(error) if limit.is_over() => return Err(error),
-                // The token of a lock that was broken cannot be used again.
-                Err(error) if !may_pass(&error) => {
-                    if !pending.has_lost_one().await {
-                        return Err(error);
-                    }
-                    break;
-                }
-                Err(error) => {
-                    let _shown_while_waiting = locks.first().map(|lock| lock.retry_error.set(error));
-                    failures += 1;
-                    let next = after(Instant::now(), back_off(failures, random()));
-                    sleep_until(limit.deadline.map_or(next, |deadline| deadline.min(next))).await;
-                }
+        let request = first.request(Token::of(&first.holder)?);
+        let mut call = take_backs.supervise(first, others, request.clone())?;
+        let pending = PendingAcquireAll::new(locks, &renewed, request, call.ticket())?;
+        let outcome = call.run(pin!(pending.finish(store, &limit))).await;
+        match outcome {
+            Ok(Break(result)) => return result,
+            Ok(Continue(())) => {}
+            Err((taken, _)) => {
+                take_backs.count(taken);
+                limit = limit.resumed(store, Instant::now());
             }
         }
     }
+}
+
+/// How an acquire of all locks with one token has ended.
+enum Obtained {
+    All(u64, Lease),
+    TimeIsUp,
+    /// One lock was lost meanwhile. So the acquire starts again, with a token that was not released yet.
+    OneWasLost,
 }
 
 /// The lock with a lease that is renewed, if it has one. The lease need not be a full one, as the last step resets all leases.
@@ -287,16 +278,15 @@ struct PendingAcquireAll<'a> {
     remaining: VecDeque<PendingAcquire<'a>>,
     /// Keeps a late notification from releasing a lock that was lost meanwhile, and that the last step takes again.
     _in_use: TokenInUse,
+    ticket: Ticket<Stake>,
 }
 
 impl<'a> PendingAcquireAll<'a> {
     /// `renewed` are the same locks, with the options that hold them while it waits for the others.
-    fn new(locks: &'a [Lock], renewed: &'a [Lock]) -> Result<Self, Error> {
-        let first = locks.first().ok_or(Invalid::NoNames)?;
-        let token = Token::of(&first.holder)?;
-        let first = first.options;
-        let remaining = renewed.iter().map(|lock| PendingAcquire::new(lock, token.clone())).collect::<Result<_, _>>()?;
-        let request = AcquireRequest { token, lease: first.lease, kept: first.place_ttl };
+    fn new(locks: &'a [Lock], renewed: &'a [Lock], request: AcquireRequest, ticket: Ticket<Stake>) -> Result<Self, Error> {
+        let first = locks.first().ok_or(Invalid::NoNames)?.options;
+        let pending = |lock| PendingAcquire::new(lock, request.token.clone(), Some(ticket.clone()));
+        let remaining = renewed.iter().map(pending).collect::<Result<_, _>>()?;
         let (keys, runtime) = (MultiLock::keys(locks), runtime()?);
         Ok(Self {
             _in_use: TokenInUse::begin(&request.token),
@@ -307,7 +297,60 @@ impl<'a> PendingAcquireAll<'a> {
             runtime,
             held: Vec::new(),
             remaining,
+            ticket,
         })
+    }
+
+    /// Continues if the acquire needs a new token.
+    async fn finish(mut self, store: &dyn Store, limit: &TimeLimit) -> ControlFlow<Result<Option<MultiGuard>, Error>> {
+        let obtained = limit.bound(store, pin!(self.obtain(limit))).await;
+        let result = match obtained {
+            Ok(Obtained::All(fence, lease)) => return Break(Ok(Some(self.into_guard(fence, lease)))),
+            Ok(Obtained::OneWasLost) => return Continue(()),
+            Ok(Obtained::TimeIsUp) => Ok(None),
+            // The background waits for a store that is away.
+            Err(error @ Error::Unavailable(_)) => return Break(Err(error)),
+            Err(error) => Err(error),
+        };
+        let _ = limit.bound(store, Box::pin(self.withdraw().map(Ok)).as_mut()).await;
+        Break(result)
+    }
+
+    async fn obtain(&mut self, limit: &TimeLimit) -> Result<Obtained, Error> {
+        match self.acquire_all(limit).await {
+            Ok(Some((fence, lease))) => return Ok(Obtained::All(fence, lease)),
+            Ok(None) if limit.is_over() => return Ok(Obtained::TimeIsUp),
+            Err(error) if !may_pass(&error) || limit.is_over() => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+        if !self.acquire_each(limit).await? {
+            return Ok(Obtained::TimeIsUp);
+        }
+        let mut failures = 0;
+        loop {
+            match self.acquire_all(limit).await {
+                Ok(Some((fence, lease))) => return Ok(Obtained::All(fence, lease)),
+                Ok(None) if limit.is_over() => return Ok(Obtained::TimeIsUp),
+                Ok(None) => return Ok(Obtained::OneWasLost),
+                Err(error) if limit.is_over() => return Err(error),
+                // The token of a lock that was broken cannot be used again.
+                Err(error) if !may_pass(&error) => {
+                    return if self.has_lost_one().await { Ok(Obtained::OneWasLost) } else { Err(error) };
+                }
+                Err(error) => {
+                    let _shown_while_waiting = self.locks.first().map(|lock| lock.retry_error.set(error));
+                    failures += 1;
+                    let next = after(Instant::now(), back_off(failures, random()));
+                    sleep_until(limit.deadline.map_or(next, |deadline| deadline.min(next))).await;
+                }
+            }
+        }
+    }
+
+    /// Releases the locks that it may have before the call returns, because its process may be about to end.
+    async fn withdraw(&mut self) {
+        let uncertain = self.remaining.iter_mut().filter_map(|pending| pending.leave_queue().then_some(pending));
+        join(join_all(uncertain.map(PendingAcquire::withdraw)), join_all(self.held.iter().map(Guard::release))).await;
     }
 
     /// Acquires all locks in one step; `None` if others hold one.
@@ -322,12 +365,13 @@ impl<'a> PendingAcquireAll<'a> {
     async fn attempt_all(&mut self) -> Result<Option<(u64, Lease)>, Error> {
         let Some(store) = self.locks.first().map(|lock| lock.shared.queues.store()) else { return Ok(None) };
         let sent = Instant::now();
-        let before: Vec<_> = self.remaining.iter_mut().map(|pending| std::mem::replace(&mut pending.uncertain, true)).collect();
+        let before: Vec<_> =
+            self.remaining.iter_mut().map(|pending| std::mem::replace(&mut pending.exposure, Exposure::Lease)).collect();
         let answer = store.attempt_all(&self.keys, &self.request, self.fair).await;
         let changed =
             answer.as_ref().map_or_else(Error::may_have_happened, |answer| matches!(answer, AttemptAll::Acquired { .. }));
         if !changed {
-            self.remaining.iter_mut().zip(before).for_each(|(pending, uncertain)| pending.uncertain = uncertain);
+            self.remaining.iter_mut().zip(before).for_each(|(pending, before)| pending.exposure = before);
         }
         let AttemptAll::Acquired { fence } = answer? else { return Ok(None) };
         let (length, now) = (self.request.lease, Instant::now());
@@ -339,8 +383,12 @@ impl<'a> PendingAcquireAll<'a> {
     /// Acquires one lock after the other, and waits for each. False if the time is up before it has all.
     async fn acquire_each(&mut self, limit: &TimeLimit) -> Result<bool, Error> {
         while let Some(pending) = self.remaining.front_mut() {
+            pending.holds_others = !self.held.is_empty();
             let Some((fence, lease)) = pending.obtain(limit).await? else { return Ok(false) };
-            self.held.extend(self.remaining.pop_front().and_then(|pending| pending.into_guard(fence, lease)));
+            if let Some(guard) = self.remaining.pop_front().and_then(|pending| pending.into_guard(fence, lease)) {
+                self.ticket.change(|stake| stake.of_acquire().map(|stake| stake.held.push(Arc::clone(&guard.held))));
+                self.held.push(guard);
+            }
         }
         Ok(true)
     }

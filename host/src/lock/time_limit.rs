@@ -34,6 +34,11 @@ impl TimeLimit {
         self.wait == Wait::None || self.deadline.is_some_and(|deadline| deadline <= Instant::now())
     }
 
+    /// The limit of an acquire that begins again after it was not polled. If its time is over, it makes one attempt.
+    pub(super) fn resumed(self, store: &dyn Store, now: Instant) -> Self {
+        if self.is_over() { Self::new(Wait::None, store, now) } else { self }
+    }
+
     /// The limit for a confirmation, which may have to open connections first.
     pub(super) fn for_replicas(self) -> Self {
         Self { requests_end: self.requests_end.map(|(end, timeout)| (after(end, timeout.max(FOR_REPLICAS)), timeout)), ..self }

@@ -2,8 +2,8 @@
 //!
 //! A caller can only rely on its own runtime, because any other may end or idle. So the *home* of these tasks is the runtime of the
 //! callers while they have only one, and their requests need no second thread. If that runtime has ended, the next caller's takes
-//! its place. Once callers come from two runtimes that both exist, the tasks move to the *shared thread* for good. That is not the
-//! thread for renewals, which must not wait for large values.
+//! its place. Once callers come from two runtimes that both exist, the tasks move to the *shared thread* for good. They also move
+//! if a runtime idles with a write that others wait for. That is not the thread for renewals, which must not wait for large values.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -12,7 +12,7 @@ use std::task::Poll;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tokio::runtime::{Handle, Id};
+use tokio::runtime::{Handle, Id, RuntimeFlavor};
 use tokio::task::unconstrained;
 
 use super::renewal_thread;
@@ -53,18 +53,28 @@ impl Home {
         let mut home = self.0.runtime.write().unwrap_or_else(PoisonError::into_inner);
         match &*home {
             Some(present) if serves(present) => {}
-            Some(present) if !has_ended(present) => {
-                let Some(shared) = shared_thread() else { return };
-                *home = Some(shared.clone());
-                let tasks = self.0.tasks.members();
-                // Not here, because the work may need a mutex of the caller when it is dropped.
-                shared.spawn(async move { tasks.into_iter().map(Task).for_each(drop) });
-            }
+            Some(present) if !has_ended(present) => self.move_to_shared_thread(&mut home),
             _ => {
                 *home = Some(caller);
                 self.0.first.get_or_init(|| id);
             }
         }
+    }
+
+    /// Makes sure that the tasks run although no caller does.
+    pub(crate) fn leave_idle_runtime(&self) {
+        let mut home = self.0.runtime.write().unwrap_or_else(PoisonError::into_inner);
+        if home.as_ref().is_some_and(|present| may_idle(present) && !has_ended(present)) {
+            self.move_to_shared_thread(&mut home);
+        }
+    }
+
+    fn move_to_shared_thread(&self, home: &mut Option<Handle>) {
+        let Some(shared) = shared_thread() else { return };
+        *home = Some(shared.clone());
+        let tasks = self.0.tasks.members();
+        // Not here, because the work may need a mutex of the caller when it is dropped.
+        shared.spawn(async move { tasks.into_iter().map(Task).for_each(drop) });
     }
 
     /// The runtime for a task that the caller starts. Like `tokio::spawn`, it needs a caller that is in a runtime.
@@ -123,6 +133,11 @@ pub(crate) fn is_lasting(runtime: Id) -> bool {
     is_shared_thread(runtime) || works_for_callers(runtime)
 }
 
+/// Whether a runtime runs only while its caller waits for it. One with several threads can only be late.
+pub(crate) fn may_idle(runtime: &Handle) -> bool {
+    runtime.runtime_flavor() == RuntimeFlavor::CurrentThread && !is_lasting(runtime.id())
+}
+
 pub(crate) fn is_shared_thread(runtime: Id) -> bool {
     matches!(SHARED_THREAD.get(), Some(Some(shared)) if shared.id() == runtime)
 }
@@ -132,7 +147,7 @@ fn works_for_callers(runtime: Id) -> bool {
     renewal_thread::is(runtime) || GUEST_THREADS.get() == Some(&runtime)
 }
 
-fn shared_thread() -> Option<&'static Handle> {
+pub(crate) fn shared_thread() -> Option<&'static Handle> {
     let warn = |why: &std::io::Error| tracing::warn!(%why, "no thread for a store that runtimes share: raise `ulimit -u`");
     let shared = SHARED_THREAD.get_or_init(|| renewal_thread::start("bellwether-store").inspect_err(warn).ok());
     shared.as_ref().or_else(|| renewal_thread::runtime())

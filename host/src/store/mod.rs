@@ -83,13 +83,13 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
         None
     }
 
-    /// The runtime that renews the leases and claims of a holder on the runtime `holder`. By default it is the same one, which the
-    /// holder can block. A store that wraps another one should pass this on.
+    /// The runtime that renews the leases and claims of a holder on the runtime `holder`, and releases what that holder leaves behind.
+    /// By default it is the same one, which the holder can block or end. A store that wraps another one should pass this on.
     fn renewal_runtime(&self, holder: &Handle) -> Handle {
         holder.clone()
     }
 
-    /// The same store with connections that only carry requests about leases and claims, for such a request about `key`. It is the
+    /// The same store with connections that only renew or release leases and claims, for such a request about `key`. It is the
     /// same one for all keys. `None`: use this store, for example because connecting takes longer than `patience`.
     fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
         let _ = (key, patience);

@@ -7,6 +7,7 @@ pub(crate) mod backoff;
 pub(crate) mod blocking;
 pub(crate) mod migrating_task;
 pub(crate) mod schedule;
+pub(crate) mod supervisor;
 #[cfg(test)]
 pub(crate) mod test_workload;
 #[cfg(feature = "component")]

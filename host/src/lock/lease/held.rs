@@ -49,6 +49,8 @@ pub(in crate::lock) struct HeldState {
     has_queued: bool,
     /// Whether it is among the long holds.
     is_long: AtomicBool,
+    /// Whether the supervisor has released it for a call that nobody polled.
+    pub(in crate::lock) was_released_for_caller: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -100,6 +102,7 @@ impl HeldState {
             renew: lock.options.renew,
             has_queued: in_use.is_some(),
             is_long: AtomicBool::new(false),
+            was_released_for_caller: AtomicBool::new(false),
             state: Mutex::new(State {
                 lease,
                 lost: None,
@@ -515,12 +518,23 @@ impl HeldState {
         }
     }
 
+    /// Releases the token on the runtime for renewals, because nobody polls the call that was to do it.
+    pub(in crate::lock) fn take_over_release(self: Arc<Self>, runtime: &Handle) {
+        let pending = self.begin_release(&mut self.state(), Instant::now());
+        let cleanup = self.shared.background.cleanup(pending, &self.owner);
+        // That call's own request may be sent much later, when the store has forgotten this one.
+        cleanup.take_over(runtime, move |has_held| self.was_released_for_caller.store(has_held, Relaxed));
+    }
+
     fn release(&self, state: &mut State, now: Instant) {
+        self.shared.background.release(self.begin_release(state, now), &self.owner, &self.runtime);
+    }
+
+    fn begin_release(&self, state: &mut State, now: Instant) -> PendingRelease {
         state.release_started = true;
         let until = PendingRelease::until(state.lease.length(), state.lease.ends(), now);
         let (lock, token) = (Arc::clone(&self.lock), self.token.clone());
-        let pending = PendingRelease { lock, token, withdraws: None, until, may_arrive_late: false };
-        self.shared.background.release(pending, &self.owner, &self.runtime);
+        PendingRelease { lock, token, withdraws: None, until, may_arrive_late: false, may_have_lease: true }
     }
 
     fn set_lost(&self, state: &mut State, why: LossReason) {

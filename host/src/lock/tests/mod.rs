@@ -23,6 +23,7 @@ mod local_handoff;
 mod long_waits;
 mod metrics;
 mod multi;
+mod parked;
 mod progress;
 mod quorum;
 mod reasons;

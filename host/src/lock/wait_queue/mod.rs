@@ -15,15 +15,16 @@ use tokio::time::Instant;
 
 use self::queue::{HandoffOffer, NewWaiter, WaitQueue, WaiterId};
 use self::queue_task::{QueueTaskEnd, run_queue};
-use self::unaccepted::Acceptance;
 use super::Lock;
 use super::options::ValidatedOptions;
+use super::stake::Stake;
 use super::wait_reason::WaitReason;
 use crate::error::Error;
 use crate::names::LockKeys;
 use crate::store::home::Home;
 use crate::store::{AcquireRequest, Attempt, HandoffOutcome, QueueMode, Store, Token};
 use crate::util::backoff::random;
+use crate::util::supervisor::Ticket;
 
 mod direct_attempts;
 mod poll_timer;
@@ -32,7 +33,6 @@ mod queue_task;
 #[cfg(test)]
 mod tests;
 mod tokens;
-mod unaccepted;
 
 pub(super) use self::queue::{FullLease, PLACES, Wakeup};
 pub(super) use self::tokens::TokenInUse;
@@ -52,9 +52,16 @@ struct QueueKey(LockKeys);
 /// A queue, and the task that serves it.
 #[derive(Debug)]
 struct ServedQueue {
-    queue: WaitQueue<oneshot::Sender<Wakeup>>,
+    queue: WaitQueue<WaiterLink>,
     /// Notified when the queue has changed; `None` without a task.
     task: Option<Arc<Notify>>,
+}
+
+/// How the queue reaches a waiter.
+#[derive(Debug)]
+struct WaiterLink {
+    wakeup: oneshot::Sender<Wakeup>,
+    ticket: Ticket<Stake>,
 }
 
 /// An attempt under way whose caller has not joined the queue.
@@ -127,6 +134,7 @@ impl WaitQueues {
         request: AcquireRequest,
         queueing: QueueMode,
         full_lease: FullLease,
+        ticket: Ticket<Stake>,
         runtime: &Handle,
     ) -> WaiterHandle {
         let (lock, owner): (&LockKeys, _) = (&wanted.keys, &wanted.owner);
@@ -136,7 +144,8 @@ impl WaitQueues {
         if may_move {
             self.home.enter();
         }
-        let (reply, wakeup) = oneshot::channel();
+        let (sender, wakeup) = oneshot::channel();
+        let reply = WaiterLink { wakeup: sender, ticket };
         let now = Instant::now();
         let ValidatedOptions { places, poll_interval, .. } = wanted.options;
         let (fair, queued) = (queueing.fair, queueing.joins);
@@ -156,6 +165,19 @@ impl WaitQueues {
             if may_move { self.home.keep(serve) } else { drop(runtime.spawn(serve())) }
         }
         WaiterHandle { queues: self.clone(), lock: lock.clone(), id, token, wakeup, full_lease }
+    }
+
+    /// Removes a caller that nobody polls. Returns whether the store may know of its token.
+    pub(super) fn withdraw(&self, lock: &LockKeys, token: &Token) -> bool {
+        let is_known = self.with(lock, |served| {
+            served.wake();
+            served.queue.withdraw(token, Instant::now())
+        });
+        if is_known.is_none() {
+            // Its own request may be unsent, until its runtime runs again.
+            token.mark_stray_request();
+        }
+        is_known.unwrap_or(true)
     }
 
     /// Records that this process holds the lock with this token.
@@ -184,7 +206,14 @@ impl WaitQueues {
 
     /// Chooses the waiter that the lock is handed to by the release that is about to be sent.
     pub(super) fn begin_handoff<'a>(&'a self, lock: &'a LockKeys) -> Handoff<'a> {
-        let offer = self.with(lock, |served| served.queue.offer());
+        let offer = self.with(lock, |served| {
+            let offer = served.queue.offer();
+            // Now, because the releaser may stop before it has the reply.
+            if let Some(first) = served.queue.first().filter(|_| offer.is_some()) {
+                first.ticket.set_resting(false);
+            }
+            offer
+        });
         Handoff { queues: self, lock, sent: Instant::now(), offer }
     }
 
@@ -225,9 +254,10 @@ impl ServedQueue {
     }
 
     /// Wakes a waiter. One that is gone has settled with the store, or is about to.
-    fn wake_waiter(woken: Option<(oneshot::Sender<Wakeup>, Wakeup)>) {
-        if let Some((reply, wakeup)) = woken {
-            let _ = reply.send(wakeup);
+    fn wake_waiter(woken: Option<(WaiterLink, Wakeup)>) {
+        if let Some((link, wakeup)) = woken {
+            link.ticket.set_resting(false);
+            let _ = link.wakeup.send(wakeup);
         }
     }
 }
@@ -272,21 +302,19 @@ impl WaiterHandle {
     }
 
     fn accept(&mut self, wakeup: Wakeup) -> Wakeup {
-        match self.queues.with(&self.lock, |served| served.queue.unaccepted.accept(&self.token)) {
-            Some(Acceptance::TakenBack) => return Wakeup::TakenBack,
-            Some(Acceptance::InTime) => self.full_lease = FullLease::Offered,
-            None => {}
+        if self.queues.with(&self.lock, |served| served.queue.accept(&self.token)) {
+            self.full_lease = FullLease::Offered;
         }
         wakeup
     }
 
-    /// Leaves the queue. Returns whether the store may know of the waiter.
-    pub(super) fn leave(&self) -> bool {
+    /// Leaves the queue. Returns whether the store may know of the waiter; `None` if it was woken before.
+    pub(super) fn leave(&self) -> Option<bool> {
         self.queues.with(&self.lock, |served| {
             let touched = served.queue.leave(self.id, Instant::now());
-            served.queue.unaccepted.accept(&self.token);
+            served.queue.accept(&self.token);
             served.wake();
-            touched.unwrap_or(true)
+            touched
         })
     }
 

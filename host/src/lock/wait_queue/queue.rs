@@ -17,7 +17,6 @@ use tokio::time::Instant;
 
 use super::direct_attempts::DirectAttempts;
 use super::poll_timer::PollTimer;
-use super::unaccepted::Unaccepted;
 use crate::clock::{Millis, after};
 use crate::error::Error;
 use crate::lock::WaitReason;
@@ -35,8 +34,8 @@ pub(super) struct WaitQueue<R> {
     attempts: DirectAttempts,
     /// How often in a row the lock was handed to the next local waiter.
     handoffs: u32,
-    /// Woken waiters that may have a full lease.
-    pub(super) unaccepted: Unaccepted,
+    /// The woken waiters that may have a full lease, until they are polled.
+    unaccepted: Vec<Token>,
     grants: GrantClock,
     timer: PollTimer,
     /// The last error, if the store has not answered since.
@@ -52,7 +51,7 @@ pub(in crate::lock) enum Wakeup {
     Granted { fence: u64, sent: Instant, left: Duration },
     /// A holder in this process has given it the lock, for its full lease from some time after `sent`.
     HandedOff { fence: u64, sent: Instant },
-    /// Its token may block the lock, because it was not polled in time or cannot be first. It has to begin again with a new one.
+    /// Its token may block the lock, because it cannot be first. It has to begin again with a new one.
     TakenBack,
     /// It may have the lock, and has to ask the store.
     AskAgain,
@@ -75,14 +74,13 @@ impl<R> WaitQueue<R> {
     pub(super) fn new(now: Instant) -> Self {
         let (waiters, attempts) = (VecDeque::new(), DirectAttempts::default());
         let (grants, timer) = (GrantClock::default(), PollTimer::new(now));
-        let unaccepted = Unaccepted::default();
         Self {
             waiters,
             next_id: 0,
             held: None,
             attempts,
             handoffs: 0,
-            unaccepted,
+            unaccepted: Vec::new(),
             grants,
             timer,
             last_error: None,
@@ -93,11 +91,6 @@ impl<R> WaitQueue<R> {
     /// Whether the queue can be forgotten without losing anything.
     pub(super) fn is_idle(&self) -> bool {
         !self.is_occupied() && self.unaccepted.is_empty()
-    }
-
-    /// Whether the queue has work for its task.
-    pub(super) fn needs_task(&self) -> bool {
-        !self.waiters.is_empty() || self.unaccepted.next_due().is_some()
     }
 
     /// Whether there are no waiters.
@@ -143,6 +136,24 @@ impl<R> WaitQueue<R> {
             waiter.request.token.mark_stray_request();
         }
         Some(waiter.position != QueuePosition::NotAsked)
+    }
+
+    /// Forgets a woken waiter that is polled or dropped. Returns whether it may have a full lease.
+    pub(super) fn accept(&mut self, token: &Token) -> bool {
+        self.unaccepted.extract_if(.., |woken| woken == token).count() > 0
+    }
+
+    /// Forgets a caller that nobody polls. Returns whether the store may know of it; `None` if it is no waiter.
+    pub(super) fn withdraw(&mut self, token: &Token, now: Instant) -> Option<bool> {
+        self.attempts.end(token);
+        self.accept(token);
+        let id = self.waiters.iter().find(|waiter| waiter.request.token == *token)?.id;
+        self.leave(id, now)
+    }
+
+    /// The channel of the first waiter.
+    pub(super) fn first(&self) -> Option<&R> {
+        self.waiters.front().map(|first| &first.reply)
     }
 
     /// Records the token with which this process holds the lock, so that others need not ask.
@@ -291,7 +302,7 @@ impl<R> WaitQueue<R> {
             self.restart_timer(now);
         }
         if waiter.full_lease == FullLease::Offered {
-            self.unaccepted.add(waiter.request.clone(), now);
+            self.unaccepted.push(waiter.request.token.clone());
         }
         Some(waiter)
     }

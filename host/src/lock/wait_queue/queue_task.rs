@@ -14,7 +14,7 @@ use super::tokens::Turn;
 use super::{ServedQueue, WaitQueues};
 use crate::error::Error;
 use crate::lock::acquire::may_pass;
-use crate::lock::background::{release_unclaimed_grant, take_back};
+use crate::lock::background::release_unclaimed_grant;
 use crate::lock::metrics;
 use crate::lock::owner::Owner;
 use crate::names::LockKeys;
@@ -65,18 +65,12 @@ pub(super) async fn run_queue(ending: Arc<QueueTaskEnd>, owner: Owner) {
                 QueueAction::Idle => break None,
             }
         };
-        let (overdue, next_due, has_work) = queues.with(&lock, |ServedQueue { queue, .. }| {
-            (queue.unaccepted.take_back(now), queue.unaccepted.next_due(), queue.needs_task())
-        });
-        for request in overdue {
-            tokio::spawn(owner.charged(take_back(queues.clone(), lock.clone(), request, owner.clone())));
-        }
-        let waits = has_work || !asking.is_empty();
+        let waits = queues.with(&lock, |served| !served.queue.is_empty()) || !asking.is_empty();
         lingers_until = if waits { None } else { lingers_until.or(Some(now + LINGER)) };
         if lingers_until.is_some_and(|end| end <= now) && ending.ends() {
             return;
         }
-        let until = [until, next_due, lingers_until, watch.is_none().then_some(listen_from).filter(|from| *from > now)];
+        let until = [until, lingers_until, watch.is_none().then_some(listen_from).filter(|from| *from > now)];
         let until = until.into_iter().flatten().min();
         tokio::select! {
             biased;
@@ -198,7 +192,7 @@ impl QueueTaskEnd {
     /// Ends the task, unless the queue has work for it.
     fn ends(&self) -> bool {
         let ended = self.queues.with(&self.lock, |served| {
-            let ends = !served.queue.needs_task();
+            let ends = served.queue.is_empty();
             if ends {
                 served.queue.set_listening(false, Instant::now());
                 served.task = None;

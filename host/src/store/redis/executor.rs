@@ -222,6 +222,9 @@ impl Executor {
     fn path_of(&self, request: &Request<'_>, server: &Server) -> Path {
         // A write that its caller has abandoned may belong to the hold, so the next holder has to see it.
         let follows_write = || request.releases() && server.open(Path::Shared).is_some_and(|live| live.has_abandoned_write());
+        if self.path == Path::Renewals && request.releases() {
+            return if server.drives_abandoned_entry_write() { Path::Shared } else { Path::Renewals };
+        }
         if self.path == Path::Shared && request.is_for_lock() && server.keep_locks_apart() && !follows_write() {
             Path::Locks
         } else {

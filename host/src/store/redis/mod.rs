@@ -93,12 +93,14 @@ impl RedisStore {
             Kind::Cluster => Topology::Many(Cluster::new(&connector, address.endpoints.clone(), response_timeout)),
         };
         let executor = |path| Executor::new(topology.over(path), response_timeout);
-        let renewals = Self::unconnected(executor(Path::Renewals), address)?;
+        let shared = Self::unconnected(executor(Path::Shared), address)?;
+        // A release over these connections has to name the same place in a queue.
+        let renewals = Self { client: shared.client.clone(), ..Self::unconnected(executor(Path::Renewals), address)? };
         let untouching = Self::unconnected(executor(Path::Shared).untouching(), address)?;
         let store = Self {
             renewals: Some(Box::new(renewals)),
             untouching: Some(Arc::new(Self { touch_warning: Some(TouchWarning::default()), ..untouching })),
-            ..Self::unconnected(executor(Path::Shared), address)?
+            ..shared
         };
         let deadline = Instant::now() + connect_timeout;
         let reached = match store.executor.topology() {

@@ -15,6 +15,7 @@ const LEASE: Duration = Duration::from_mins(10);
 const SHORT_GRANT: i64 = 6_500;
 
 const FENCE: &str = "{lock}:bellwether:fence";
+const READY: &str = "{lock}:bellwether:grant:";
 
 /// Makes the hold look short however slow the test is, by a fence that is ahead of the clock.
 fn pretend_short_hold(server: &Server) {
@@ -80,6 +81,26 @@ async fn waiter_that_is_no_longer_polled_gets_only_a_short_grant() {
     forget_short_hold(&server);
     holder.release().await.unwrap();
     assert!((1..=SHORT_GRANT).contains(&time_left(&server, "lock")));
+}
+
+#[tokio::test]
+async fn full_grant_is_taken_back_from_a_waiter_that_was_ready_and_is_no_longer_polled() {
+    let server = Server::start().unwrap();
+    let (other, wanted) = (lock(&locks(&server).await, LEASE, true), lock(&locks(&server).await, LEASE, true));
+    let holder = other.try_acquire().await.unwrap().unwrap();
+    pretend_short_hold(&server);
+    let mut waiter = Box::pin(wanted.acquire());
+    while server.info("expired_keys").unwrap() == 0 {
+        assert!(tokio::time::timeout(10 * MS, waiter.as_mut()).await.is_err());
+    }
+    // Its report has expired. This one lasts however slow the test is.
+    let place = server.command::<Vec<String>>(&["ZRANGE", "{lock}:bellwether:queue", "0", "0"]).unwrap().remove(0);
+    server.command::<()>(&["SET", READY, place.split(' ').next().unwrap()]).unwrap();
+    forget_short_hold(&server);
+    holder.release().await.unwrap();
+    assert!(time_left(&server, "lock") > SHORT_GRANT);
+    other.acquire_within(20 * SECOND).await.unwrap().expect("it is still held").release().await.unwrap();
+    assert!(waiter.await.unwrap().held().await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

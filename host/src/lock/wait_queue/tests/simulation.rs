@@ -201,7 +201,7 @@ impl Simulation {
         let process = &mut self.processes[at];
         let waiter = process.waiters.iter().position(|waiter| waiter.reply == reply).unwrap();
         let Waiting { lock, request, contender, .. } = process.waiters.remove(waiter);
-        process.queue.unaccepted.accept(&request.token);
+        process.queue.accept(&request.token);
         match turn {
             Wakeup::HandedOff { sent, .. } => process.mark_held(lock, request.token, sent + LEASE),
             Wakeup::TakenBack => panic!("all waiters here are polled, and none joins with a full lease"),

@@ -74,10 +74,13 @@ pub(crate) struct ClosedFlag {
 }
 
 /// What a request does, as far as it matters when its reply is late.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "the properties are independent")]
 pub(crate) struct Effect {
     /// It must not arrive after later requests.
     pub(crate) writes: bool,
+    /// It writes an entry, so it may belong to the hold of a lock.
+    pub(crate) writes_entry: bool,
     /// A server that pauses writes holds it back, as it does with every script.
     pub(crate) can_be_paused: bool,
     /// It can be sent again over another connection.
@@ -89,6 +92,7 @@ impl Effect {
     pub(crate) fn and(self, other: Self) -> Self {
         Self {
             writes: self.writes || other.writes,
+            writes_entry: self.writes_entry || other.writes_entry,
             can_be_paused: self.can_be_paused || other.can_be_paused,
             is_repeatable: self.is_repeatable && other.is_repeatable,
         }
@@ -293,7 +297,7 @@ impl OpenConnection {
         if self.socket.has_abandoned_write() && !self.is_pinged.swap(true, Ordering::AcqRel) {
             let (live, server) = (Arc::clone(self), server.clone());
             self.home.keep(move || async move {
-                let (ping, effect) = (redis::cmd("PING"), Effect { writes: false, can_be_paused: false, is_repeatable: false });
+                let (ping, effect) = (redis::cmd("PING"), Effect::default());
                 let _ = live.exchange(&server, pin!(live.reply_to(&ping)), effect).await;
                 live.is_pinged.store(false, Ordering::Release);
             });
@@ -347,6 +351,11 @@ impl OpenConnection {
     /// Whether the server may still run a write that nobody waits for.
     pub(crate) fn has_abandoned_write(&self) -> bool {
         self.socket.has_abandoned_write()
+    }
+
+    /// The same for the writes of entries.
+    pub(crate) fn has_abandoned_entry_write(&self) -> bool {
+        self.socket.has_abandoned_entry_write()
     }
 
     /// A number that changes while bytes move.

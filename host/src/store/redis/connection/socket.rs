@@ -39,6 +39,8 @@ pub(super) struct Socket {
     /// How many writes were abandoned, and how many of those the server is known to be done with.
     abandoned: AtomicU64,
     passed: AtomicU64,
+    /// The number of the last abandoned write that was for an entry.
+    abandoned_entry: AtomicU64,
     /// How many writes are on their way that cannot be repeated.
     unrepeatable: AtomicUsize,
     /// Whether new requests take another connection.
@@ -65,6 +67,7 @@ pub(super) struct DriverStream {
 pub(super) struct InFlight<'a> {
     socket: &'a Socket,
     writes: bool,
+    writes_entry: bool,
     is_unrepeatable: bool,
     abandoned_before: u64,
 }
@@ -116,12 +119,12 @@ impl Socket {
     }
 
     /// Records a request that is about to be sent.
-    pub(super) fn request(&self, Effect { writes, is_repeatable, .. }: Effect) -> InFlight<'_> {
+    pub(super) fn request(&self, Effect { writes, writes_entry, is_repeatable, .. }: Effect) -> InFlight<'_> {
         let is_unrepeatable = writes && !is_repeatable;
         if is_unrepeatable {
             self.unrepeatable.fetch_add(1, Ordering::Relaxed);
         }
-        InFlight { socket: self, writes, is_unrepeatable, abandoned_before: self.abandoned.load(Ordering::SeqCst) }
+        InFlight { socket: self, writes, writes_entry, is_unrepeatable, abandoned_before: self.abandoned.load(Ordering::SeqCst) }
     }
 
     /// Whether a reset would fail a write that may still succeed.
@@ -140,6 +143,10 @@ impl Socket {
     /// Whether the server may still run a write that nobody waits for.
     pub(super) fn has_abandoned_write(&self) -> bool {
         self.abandoned.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn has_abandoned_entry_write(&self) -> bool {
+        self.abandoned_entry.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst)
     }
 
     /// Closes it now, without sending or receiving the rest.
@@ -221,7 +228,10 @@ impl Drop for InFlight<'_> {
             self.socket.unrepeatable.fetch_sub(1, Ordering::Relaxed);
         }
         if self.writes {
-            self.socket.abandoned.fetch_add(1, Ordering::SeqCst);
+            let number = self.socket.abandoned.fetch_add(1, Ordering::SeqCst) + 1;
+            if self.writes_entry {
+                self.socket.abandoned_entry.fetch_max(number, Ordering::SeqCst);
+            }
             if self.socket.retired.load(Ordering::SeqCst) {
                 self.socket.reset();
             }

@@ -215,7 +215,12 @@ impl<'a> Request<'a> {
     /// What it does, as far as it matters when its reply is late.
     pub(crate) fn effect(&self) -> Effect {
         let writes = !self.reads();
-        Effect { writes, can_be_paused: writes || self.script().is_some(), is_repeatable: self.repetition() != Repetition::Never }
+        Effect {
+            writes,
+            writes_entry: writes && self.lane().is_some(),
+            can_be_paused: writes || self.script().is_some(),
+            is_repeatable: self.repetition() != Repetition::Never,
+        }
     }
 
     /// Whether it adds time to a lease or a claim. It waits for the end of a pause of writes, however long that has lasted.

@@ -117,6 +117,15 @@ impl Server {
         self.open(Path::Shared).or_else(|| self.locks.open())
     }
 
+    /// Whether the shared connection has an abandoned write of an entry. If so, that connection goes on although its runtime idles.
+    pub(crate) fn drives_abandoned_entry_write(&self) -> bool {
+        let has_write = self.open(Path::Shared).is_some_and(|live| live.has_abandoned_entry_write());
+        if has_write {
+            self.connector.home().leave_idle_runtime();
+        }
+        has_write
+    }
+
     fn connection(&self, path: Path) -> &Connection {
         if self.is_apart(path) { &self.locks } else { &path.of(&self.requests).connection }
     }
