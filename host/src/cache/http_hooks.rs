@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::claim::ask::{ClaimReply, Claimant, Question};
@@ -48,6 +49,13 @@ impl Cache {
     /// Deletes an entry even if the tenant's requests are spent, for a caller that could not report the refusal.
     pub(crate) async fn delete_without_charge(&self, key: Key<'_>) -> Result<bool, Error> {
         self.delete_in(&self.inner.store.prepaid(), key).await
+    }
+
+    /// Starts a task that [`Caches::wait_idle`] waits for. Without a runtime, the task is dropped.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if let Ok(runtime) = Handle::try_current() {
+            self.inner.ongoing.claims.background.spawn(task, &runtime);
+        }
     }
 
     /// How long an entry is kept that asks for this time.

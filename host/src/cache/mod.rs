@@ -381,10 +381,11 @@ impl Caches {
         Ok(Cache { inner: Arc::new(inner), tags: Arc::default() })
     }
 
-    /// Waits until the store knows about all vacancies that were dropped so far, about all lookups that were given up, and about all
-    /// [pending fills](CacheSettings::fill_in_background).
+    /// Waits until the background has finished: the releases of vacancies that were dropped and of lookups that were given up,
+    /// [pending fills](CacheSettings::fill_in_background), [refreshes](Cache::get_or_refresh_with), and the work of HTTP caches.
+    /// Await it before the process exits. A refresh that hangs takes until its [`CacheSettings::refresh_timeout`].
     pub async fn wait_idle(&self) {
-        self.ongoing.claims.wait_idle().await;
+        self.ongoing.claims.background.wait_idle().await;
     }
 }
 

@@ -87,12 +87,12 @@ impl<S> Exchange<S> {
         let has_body = !body.is_end_stream() && body.size_hint().exact() != Some(0);
         let plan = Plan::of(&parts, has_body, &directives);
         let bypass = |why| CacheStatus::forwarded(ForwardReason::Bypass, Some(why));
-        let longest = self.store.options.max_wait;
         let (target, shares) = match (plan, Target::of(&parts, &self.store.ignored)) {
             (Plan::Bypass(why), _) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass(why))).await,
             (_, None) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass("host"))).await,
             (Plan::Invalidate, Some(target)) => {
-                return Outliving::new(longest, self.change(Request::from_parts(parts, body), target)).await;
+                return Outliving::new(Arc::clone(&self.store), |_| (), self.change(Request::from_parts(parts, body), target))
+                    .await;
             }
             (Plan::Read, Some(target)) => (target, false),
             (Plan::Share, Some(target)) => (target, true),
@@ -108,8 +108,9 @@ impl<S> Exchange<S> {
                 let stale = claim.stale.as_ref().filter(|stale| self.store.serves_meanwhile(stale, &directives));
                 let response = stale.map(|stale| self.store.respond(&parts.method, &parts.headers, stale.clone()));
                 let asked = Asked { has_client: response.is_none(), ..Asked::new(&parts, claim.why, self.store.now()) };
+                let (store, limit) = (Arc::clone(&self.store), claim.vacancy.renewal_limit());
                 let computing =
-                    Outliving::new(longest, self.compute(asked, Request::from_parts(parts, body), directives, *claim));
+                    Outliving::new(store, limit, self.compute(asked, Request::from_parts(parts, body), directives, *claim));
                 // If this client has an answer already, the handler goes on without it.
                 if let Some(response) = response { Ok(response) } else { computing.await }
             }
@@ -260,7 +261,9 @@ impl ResponseStore {
         let Some(claim) = claim else { return self.pass_on(asked, head, HttpCacheBody::of_handler(body), Err("vary")) };
         let request = asked.headers.clone();
         let (body, collected) = copy(body, announced, self.max_body, after(Instant::now(), self.options.max_wait));
-        self.in_background(async move |store| store.write_when_whole(claim, &request, response, collected).await);
+        self.answer_in_background(claim, async move |store, claim| {
+            store.write_when_whole(claim, &request, response, collected).await;
+        });
         self.pass_on(asked, head, body, Ok(()))
     }
 
@@ -272,7 +275,9 @@ impl ResponseStore {
             Ok(storable) => {
                 let response = Shareable { head, storable, began: asked.began };
                 let claim = self.place_of(claim, &asked.headers, &response).await.ok_or("vary");
-                claim.map(|claim| self.in_background(async move |store| store.write(&claim, &response, &[body]).await))
+                claim.map(|claim| {
+                    self.answer_in_background(claim, async move |store, claim| store.write(&claim, &response, &[body]).await);
+                })
             }
             Err(why) => {
                 self.give_up(claim, asked, Vary::of(&head.headers), false);
@@ -285,7 +290,7 @@ impl ResponseStore {
     /// Ends a claim without a response for all.
     fn give_up(self: &Arc<Self>, claim: Computation, asked: &Asked, vary: Vary, has_failed: bool) {
         let request = asked.headers.clone();
-        self.in_background(async move |store| store.not_shared(claim, &request, vary, has_failed).await);
+        self.answer_in_background(claim, async move |store, claim| store.not_shared(claim, &request, vary, has_failed).await);
     }
 
     /// Gives the client a response of the handler, which did not see the client's conditions.

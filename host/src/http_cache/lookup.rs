@@ -74,7 +74,17 @@ impl ResponseStore {
 
     /// Does something that the client does not wait for.
     pub(super) fn in_background<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, work: impl FnOnce(Arc<Self>) -> F) {
-        tokio::spawn(work(Arc::clone(self)).in_current_span());
+        self.cache.spawn(work(Arc::clone(self)).in_current_span());
+    }
+
+    /// The same with a claim, which ends even if the task stands still.
+    pub(super) fn answer_in_background<F: Future<Output = ()> + Send + 'static>(
+        self: &Arc<Self>,
+        claim: Computation,
+        work: impl FnOnce(Arc<Self>, Computation) -> F,
+    ) {
+        claim.vacancy.renewal_limit()(self.options.max_wait);
+        self.in_background(|store| work(store, claim));
     }
 
     /// Finds the response for a request. If there is none and the response is to be shared, one request gets it for all.

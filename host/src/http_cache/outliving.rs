@@ -1,28 +1,31 @@
 //! Lets a request to the handler go on when its client leaves.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
-/// A future that gets a task of its own if it is dropped before its end.
-pub(super) struct Outliving<T: 'static> {
+use super::lookup::ResponseStore;
+
+/// A future that gets a task of its own if it is dropped before its end. It can go on for `max_wait` then.
+pub(super) struct Outliving<T: 'static, L: FnOnce(Duration) + Unpin> {
     work: Option<BoxFuture<'static, T>>,
-    /// How long it can go on then.
-    longest: Duration,
+    store: Arc<ResponseStore>,
+    /// Applies that limit to the work's claim, because the task's own timer may stand still.
+    limit_claim: Option<L>,
 }
 
-impl<T> Outliving<T> {
-    pub(super) fn new(longest: Duration, work: impl Future<Output = T> + Send + 'static) -> Self {
-        Self { work: Some(Box::pin(work.in_current_span())), longest }
+impl<T, L: FnOnce(Duration) + Unpin> Outliving<T, L> {
+    pub(super) fn new(store: Arc<ResponseStore>, limit_claim: L, work: impl Future<Output = T> + Send + 'static) -> Self {
+        Self { work: Some(Box::pin(work.in_current_span())), store, limit_claim: Some(limit_claim) }
     }
 }
 
-impl<T> Future for Outliving<T> {
+impl<T, L: FnOnce(Duration) + Unpin> Future for Outliving<T, L> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
@@ -36,11 +39,12 @@ impl<T> Future for Outliving<T> {
     }
 }
 
-impl<T> Drop for Outliving<T> {
+impl<T, L: FnOnce(Duration) + Unpin> Drop for Outliving<T, L> {
     fn drop(&mut self) {
-        if let (Some(work), Ok(runtime)) = (self.work.take(), Handle::try_current()) {
-            let longest = self.longest;
-            runtime.spawn(async move { drop(timeout(longest, work).await) });
+        if let Some((work, limit_claim)) = self.work.take().zip(self.limit_claim.take()) {
+            let longest = self.store.options.max_wait;
+            limit_claim(longest);
+            self.store.cache.spawn(async move { drop(timeout(longest, work).await) });
         }
     }
 }

@@ -149,6 +149,7 @@ impl Runtime {
     }
 
     /// Waits until all locks and vacancies that were dropped so far are released in the store, whether a guest or the host dropped them.
+    /// It also waits for the other background work of [`Locks::wait_idle`] and [`Caches::wait_idle`].
     /// Call it after the last guest has ended and before the process exits. It stops nothing: see [`Runtime::shutdown_within`].
     ///
     /// It also waits until what guests have printed to the streams of this process is written, unless that makes no progress for 2 s.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
-use bellwether::cache::{Cache, Caches, Found, NearLimits};
+use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd, NearLimits};
 use bellwether::lock::{Locks, Quorum};
 use bellwether::store::address::{Credentials, CredentialsProvider};
 use bellwether::store::{Store, StoreBuilder};
@@ -176,6 +176,68 @@ fn runtime_that_follows_an_ended_one_drives_its_own_connection() {
         run(&only, cache.set("key", &1, None)).unwrap();
         assert!(only.metrics().num_alive_tasks() > 0, "its requests pass through another thread");
     }
+}
+
+#[test]
+fn release_for_an_idle_runtime_leaves_that_runtime_its_connection() {
+    let (server, idle) = (Server::start().unwrap(), runtime());
+    let locks = Locks::new(open(&idle, &server.url()));
+    drop(run(&idle, locks.lock("lock").lease(NEVER).acquire()).unwrap());
+    until("the release", || Ok((!server.command::<bool>(&["EXISTS", "lock"])?).then_some(()))).unwrap();
+    run(&idle, async { tokio::join!(locks.wait_idle(), sleep(MOMENT)) });
+    assert!(idle.metrics().num_alive_tasks() > 0, "its requests pass through another thread");
+}
+
+#[test]
+fn release_for_an_idle_runtime_follows_its_abandoned_write() {
+    let (server, idle) = (Server::start().unwrap(), runtime());
+    let proxy = Proxy::start(server.port()).unwrap();
+    let store = open(&idle, &format!("redis://127.0.0.1:{}", proxy.port()));
+    let carts = Caches::new(store.clone()).cache("carts").compressor("none").open().unwrap();
+    proxy.throttle(200_000);
+    run(&idle, async {
+        let _guard = Locks::new(store).lock("lock").lease(NEVER).acquire().await.unwrap();
+        let (value, before) = ("x".repeat(800_000), proxy.bytes_sent());
+        let is_sent = async {
+            while proxy.bytes_sent() < before + 50_000 {
+                sleep(MOMENT / 100).await;
+            }
+        };
+        tokio::select! {
+            _ = carts.set("key", &value, None) => panic!("it takes 4 s"),
+            () = is_sent => {}
+        }
+    });
+    until("the release", || Ok((!server.command::<bool>(&["EXISTS", "lock"])?).then_some(()))).unwrap();
+    assert!(server.command::<bool>(&["EXISTS", "cache:carts:key"]).unwrap(), "the next holder would miss the write");
+}
+
+#[test]
+fn pending_fill_is_stored_although_its_runtime_idles_or_ends() {
+    let server = Server::start().unwrap();
+    for (key, ends) in [("idles", false), ("ends", true)] {
+        let own = runtime();
+        let caches = Caches::new(open(&own, &server.url()));
+        let carts = caches.cache("carts").settings(CacheSettings::default().fill_in_background(true)).open().unwrap();
+        run(&own, carts.get_or_insert_with(key, || async { 1 })).unwrap();
+        let (_idle, other) = ((!ends).then_some(own), runtime());
+        assert_eq!(run(&other, cache(&open(&other, &server.url())).get_or_insert_with(key, || async { 2 })), Ok(1));
+        run(&other, caches.wait_idle());
+    }
+}
+
+#[test]
+fn refresh_is_stored_before_wait_idle_returns_also_after_its_runtime_has_idled() {
+    let (server, own) = (Server::start().unwrap(), runtime());
+    let caches = Caches::new(open(&own, &server.url()));
+    let carts = caches.cache("carts").herd(Herd { herd_timeout: NEVER, extend_timeout: NEVER }).open().unwrap();
+    run(&own, carts.set("key", &1, Some(MOMENT / 10))).unwrap();
+    std::thread::sleep(MOMENT);
+    assert_eq!(run(&own, carts.get_or_refresh_with("key", || sleep(MOMENT).map(|()| Ok::<_, String>(2)))), Ok(1));
+    // Longer than an offer.
+    std::thread::sleep(20 * MOMENT);
+    run(&own, caches.wait_idle());
+    assert_eq!(run(&own, carts.get("key")), Ok(Some(2)));
 }
 
 /// Each of 1,000 runtimes writes a value, and takes enough locks at once for a batch.

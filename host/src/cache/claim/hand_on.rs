@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -11,9 +12,13 @@ use super::lease::ClaimLease;
 use super::record::{ComputeOutcome, Wants};
 use crate::cache::Vacancy;
 use crate::cache::pipeline::check_cbor;
+use crate::error::Error;
 
 /// A vacancy that is dropped sooner has delayed other processes by less than taking turns would.
 const SHORT_COMPUTATION: Duration = Duration::from_millis(20);
+
+/// How long a call waits for its releases, on a store that names no timeout.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
 
 /// The longest time for which a process without waiters remembers that it has stepped back.
 const MAX_MEMORY: Duration = Duration::from_mins(1);
@@ -49,6 +54,42 @@ impl Vacancy {
     pub(in crate::cache) fn hand_on(&self) {
         self.give_up();
         self.place.finish(None);
+    }
+
+    /// Whether the store may still have its claim.
+    fn is_open(&self) -> bool {
+        self.lease.as_ref().is_some_and(ClaimLease::is_open)
+    }
+
+    /// Releases the claim unless it was answered, and waits for that. The process may end as soon as the call returns.
+    pub(in crate::cache) async fn release(&self) {
+        if self.is_open() {
+            self.hand_on();
+            let inner = &self.cache.inner;
+            let limit = inner.store.free.response_timeout().unwrap_or(RELEASE_TIME);
+            inner.ongoing.claims.background.wait_for_releases(std::slice::from_ref(&self.place.key), limit).await;
+        }
+    }
+
+    pub(in crate::cache) async fn release_all(vacancies: &[Self]) {
+        let releases: Vec<_> = vacancies.iter().map(Self::release).collect();
+        join_all(releases).await;
+    }
+
+    /// [`Self::release`] after an answer with this result. Nobody waits for a store that has just failed to answer.
+    pub(in crate::cache) async fn end_with<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+        match &result {
+            Err(Error::Unavailable(_)) => self.hand_on(),
+            _ => self.release().await,
+        }
+        result
+    }
+
+    /// The same for many answers.
+    pub(in crate::cache) async fn end_all<T>(fills: &[(Self, T)], results: &[Result<bool, Error>]) {
+        let open = fills.iter().zip(results).filter(|((vacancy, _), _)| vacancy.is_open());
+        let ends: Vec<_> = open.map(|((vacancy, _), result)| vacancy.end_with(result.clone())).collect();
+        join_all(ends).await;
     }
 
     fn give_up(&self) {

@@ -6,9 +6,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::background::{UnansweredRelease, Work};
 use super::owner::{ClaimOwner, Place};
 use super::term::{Renewal, Reply, Term};
 use crate::account::Account;
@@ -18,7 +21,7 @@ use crate::cache::tags::TAG_LEASE;
 use crate::clock::{Millis, after};
 use crate::envelope::{Claim, Tag};
 use crate::error::Error;
-use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Ttl};
+use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Store, Ttl};
 use crate::util::backoff::{back_off, random};
 use crate::util::lock;
 
@@ -52,6 +55,15 @@ pub(in crate::cache) struct OwnedClaim {
     /// The latest end of the renewals, if its value is a pending fill.
     pending_until: OnceLock<Instant>,
     state: Mutex<(Term, Option<Place>)>,
+    /// Set until the first request of its release has an answer.
+    unanswered: Mutex<Option<UnansweredRelease>>,
+}
+
+/// Which connections a release takes. The caller's runtime may drive the shared ones.
+#[derive(Debug, Clone, Copy)]
+enum Path {
+    Shared,
+    Renewals,
 }
 
 /// How long a request that was given up may still be on its way, on another connection than the one that releases its claim.
@@ -79,6 +91,7 @@ impl ClaimLease {
             is_prepaid: AtomicBool::new(true),
             pending_until: OnceLock::new(),
             state: Mutex::new((Term::new(request.lease.duration()), None)),
+            unanswered: Mutex::default(),
         };
         Self { owned: Arc::new(owned), stale: None, tags: None }
     }
@@ -164,19 +177,17 @@ impl ClaimLease {
     pub(super) fn release_after(&self, first: Option<impl Future<Output = ()> + Send + 'static>) {
         let (had_ended, reply) = self.change(|term| (std::mem::replace(&mut term.has_ended, true), term.reply));
         let Some(runtime) = self.runtime.as_ref().filter(|_| !had_ended) else { return };
-        let (claim, deadline) = (Arc::clone(&self.owned), after(Instant::now(), self.lease.duration()));
-        let cleanup = self.store.account().map(Account::cleanup_token);
-        let release = async move {
-            if let Some(first) = first {
-                first.await;
-            }
-            if !claim.abandon_before(deadline).await && reply == Reply::Unknown {
-                sleep(IN_FLIGHT_TIME).await;
-                claim.abandon_before(deadline).await;
-            }
-            drop((claim, cleanup));
-        };
-        self.owner.spawn(self.store.charged(release), runtime);
+        let (deadline, background) = (after(Instant::now(), self.lease.duration()), &self.owner.background);
+        *lock(&self.unanswered) = Some(background.begin_release(&self.key));
+        let release = |path| self.store.charged(Arc::clone(&self.owned).release_before(deadline, reply, path));
+        let (here, cleanup) = (release(Path::Shared), self.store.account().map(Account::cleanup_token));
+        let first = self.store.charged(OptionFuture::from(first)).then(|_| here);
+        background.supervise((Work::Release, &*self.store.free), first, release(Path::Renewals).map(|()| drop(cleanup)), runtime);
+    }
+
+    /// Whether the store may still have the claim, as far as this process has been told.
+    pub(super) fn is_open(&self) -> bool {
+        !self.has_ended() || lock(&self.unanswered).is_some()
     }
 }
 
@@ -220,9 +231,23 @@ impl OwnedClaim {
         })
     }
 
+    /// Stops the renewals after `time`, because the task that has the claim may stand still.
+    #[cfg(feature = "http-cache")]
+    pub(in crate::cache) fn stop_renewals_after(self: &Arc<Self>, time: Duration) {
+        let now = Instant::now();
+        self.change(|term| term.renew_until(Some(after(now, time)), now));
+    }
+
+    async fn store_over(&self, path: Path) -> &dyn Store {
+        let store = &*self.store.free;
+        match path {
+            Path::Shared => store,
+            Path::Renewals => store.renewal_store(&self.key, self.lease.duration() / 5).await.unwrap_or(store),
+        }
+    }
+
     pub(super) async fn renew(self: &Arc<Self>, renewal: Renewal) {
-        let (key, store) = (&*self.key, &*self.store.free);
-        let store = store.renewal_store(key, self.lease.duration() / 5).await.unwrap_or(store);
+        let (key, store) = (&*self.key, self.store_over(Path::Renewals).await);
         let found = async {
             // A renewal makes a stale value last longer, and the reply with that value's end is still unread.
             if self.may_be_stale
@@ -247,15 +272,29 @@ impl OwnedClaim {
 
     /// Removes the claim from its entry, which is due again after `pause`. Returns whether the entry had the claim.
     pub(in crate::cache) async fn abandon(&self, pause: Option<Millis>) -> Result<bool, Error> {
-        let left = lock(&self.state).0.stale_until.map(|end| end.saturating_duration_since(Instant::now()));
-        self.store.free.abandon(ClaimRelease { key: &self.key, claim: self.claim, rest: pause, left }).await
+        self.abandon_at(&*self.store.free, pause).await
     }
 
-    /// Tries that until the store answers, at most until the deadline.
-    async fn abandon_before(&self, deadline: Instant) -> bool {
+    async fn abandon_at(&self, store: &dyn Store, pause: Option<Millis>) -> Result<bool, Error> {
+        let left = lock(&self.state).0.stale_until.map(|end| end.saturating_duration_since(Instant::now()));
+        store.abandon(ClaimRelease { key: &self.key, claim: self.claim, rest: pause, left }).await
+    }
+
+    /// Releases the claim. `reply` is what was known of the claim's own request.
+    async fn release_before(self: Arc<Self>, deadline: Instant, reply: Reply, path: Path) {
+        if !self.abandon_before(deadline, path).await && reply == Reply::Unknown {
+            sleep(IN_FLIGHT_TIME).await;
+            self.abandon_before(deadline, path).await;
+        }
+    }
+
+    /// Tries to remove the claim until the store answers, at most until the deadline.
+    async fn abandon_before(&self, deadline: Instant, path: Path) -> bool {
         let mut failures = 0;
         loop {
-            let error = match self.abandon(None).await {
+            let answer = self.abandon_at(self.store_over(path).await, None).await;
+            drop(lock(&self.unanswered).take());
+            let error = match answer {
                 Ok(found) => return found,
                 Err(error) => error,
             };

@@ -2,6 +2,7 @@
 
 pub(super) mod answer;
 pub(super) mod ask;
+pub(super) mod background;
 pub(super) mod failure_notice;
 pub(super) mod flights;
 mod hand_on;

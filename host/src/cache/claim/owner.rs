@@ -11,8 +11,9 @@ use foldhash::{HashMap, HashSet};
 use futures_util::future::{join, join_all};
 use tokio::runtime::{Handle, Id};
 use tokio::time::{Instant, sleep_until};
-use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use tokio_util::task::AbortOnDropHandle;
 
+use super::background::Background;
 use super::lease::OwnedClaim;
 use crate::cache::CHUNK_CLAIMS;
 use crate::util::lock;
@@ -25,7 +26,7 @@ pub(in crate::cache) struct ClaimOwner {
     next_timetable: AtomicU64,
     /// Until when the pending fills of each runtime keep their claims.
     fills_until: Mutex<HashMap<Id, Instant>>,
-    tasks: TaskTracker,
+    pub(in crate::cache) background: Background,
 }
 
 #[derive(Debug)]
@@ -104,18 +105,6 @@ impl ClaimOwner {
 
     pub(super) fn fills_until(&self, runtime: Id) -> Option<Instant> {
         lock(&self.fills_until).get(&runtime).copied()
-    }
-
-    /// Fills or releases claims on a task that outlives its caller.
-    pub(in crate::cache) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
-        self.tasks.spawn_on(task, runtime);
-    }
-
-    /// Waits until no such task is left.
-    pub(in crate::cache) async fn wait_idle(&self) {
-        // A closed tracker accepts new tasks. It only means that `wait` returns when there are none.
-        self.tasks.close();
-        self.tasks.wait().await;
     }
 }
 

@@ -34,7 +34,7 @@ use crate::names::check_tags;
 /// While the store is unavailable, a lookup without a deadline returns a vacancy that is exclusive only in this process: see
 /// [`Vacancy::is_claimed`].
 ///
-/// The tokio runtime in which the vacancy was obtained must still exist when it is dropped.
+/// A dropped vacancy is released in the background. Await [`Caches::wait_idle`](crate::Caches::wait_idle) before the process exits.
 pub struct Vacancy {
     pub(in crate::cache) cache: Cache,
     /// The claim in the store; `None` if the store does not know the vacancy.
@@ -116,7 +116,8 @@ impl Vacancy {
     /// Those of [`Cache::set`]. After [`Error::Unavailable`] it is not known whether the value was stored; after any other error
     /// it was not.
     pub async fn fill<T: Serialize + ?Sized>(self, value: &T, expire: Option<Duration>) -> Result<bool, Error> {
-        self.fill_cbor(self.encode(value)?, expire).await
+        let fill = async { self.fill_cbor(self.encode(value)?, expire).await };
+        self.end_with(fill.await).await
     }
 
     /// [`Vacancy::fill`] with a value that is CBOR. It can be repeated after an error; after an answer it returns false.
@@ -144,7 +145,8 @@ impl Vacancy {
         expire: Option<Duration>,
         tags: impl IntoIterator<Item = S>,
     ) -> Result<bool, Error> {
-        self.fill_tagged_cbor(self.encode(value)?, expire, tags).await
+        let fill = async { self.fill_tagged_cbor(self.encode(value)?, expire, tags).await };
+        self.end_with(fill.await).await
     }
 
     /// [`Vacancy::fill_tagged`] with a value that is CBOR. It can be repeated after an error; after an answer it returns false.
@@ -170,10 +172,17 @@ impl Vacancy {
         fills: impl IntoIterator<Item = (Self, T)>,
         expire: Option<Duration>,
     ) -> Vec<Result<bool, Error>> {
-        let encoded: Vec<_> = fills.into_iter().map(|(vacancy, value)| (vacancy.encode(&value), vacancy)).collect();
-        let fills = encoded.iter().filter_map(|(value, vacancy)| Some((vacancy, value.clone().ok()?))).collect();
-        let mut results = Self::fill_many_cbor(fills, expire, &[]).await.into_iter();
-        encoded.into_iter().map(|(value, _)| value.and_then(|_| results.next().unwrap_or(Ok(false)))).collect()
+        let encode = |(vacancy, value): (Self, T)| {
+            let value = vacancy.encode(&value);
+            (vacancy, value)
+        };
+        let encoded: Vec<_> = fills.into_iter().map(encode).collect();
+        let fills = encoded.iter().filter_map(|(vacancy, value)| Some((vacancy, value.clone().ok()?))).collect();
+        let mut filled = Self::fill_many_cbor(fills, expire, &[]).await.into_iter();
+        let result = |(_, value): &(Self, Result<Bytes, Error>)| value.clone().and_then(|_| filled.next().unwrap_or(Ok(false)));
+        let results: Vec<_> = encoded.iter().map(result).collect();
+        Self::end_all(&encoded, &results).await;
+        results
     }
 
     /// [`Vacancy::fill_many`] with values that are CBOR, and with further tags for all of them as for [`Vacancy::fill_tagged`]. A
@@ -285,7 +294,7 @@ impl Vacancy {
     /// [`Error::Unavailable`] and [`Error::Limit`] as by [`Vacancy::fail`]: the failure may then not be recorded, and the next
     /// caller tries at once. Those of [`Cache::get`] if the value cannot be read.
     pub async fn computation_failed<T: DeserializeOwned>(self, why: &str) -> Result<Option<T>, Error> {
-        let value = self.computation_failed_cbor(why).await?;
+        let value = self.end_with(self.computation_failed_cbor(why).await).await?;
         value.map(|value| self.cache.value_from_cbor(&value)).transpose()
     }
 
@@ -485,6 +494,12 @@ impl Vacancy {
         self.preconditions.began = Some(began);
         self.note_older_data();
         self.delivered()
+    }
+
+    /// Returns a function that stops the renewals of the claim after a time. It is for a task that may stand still.
+    pub(crate) fn renewal_limit(&self) -> impl FnOnce(Duration) + Send + Sync + use<> {
+        let claim = self.lease.as_deref().cloned();
+        move |time| claim.iter().for_each(|claim| claim.stop_renewals_after(time))
     }
 
     /// Notes that the answer has data from before the vacancy, such as the stale value.

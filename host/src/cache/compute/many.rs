@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt::Display;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -129,6 +130,7 @@ impl Cache {
             if let Some(why) = failure {
                 attempts -= 1;
                 if attempts == 0 {
+                    Vacancy::release_all(&vacancies).await;
                     return Err(ComputeError::Failed(why));
                 }
             }
@@ -162,6 +164,7 @@ impl Cache {
             Ok(values) => {
                 let mistake = Invalid::ValueCount { keys: vacancies.len(), values: values.len() };
                 fail_waiters(&vacancies, &mistake.to_string()).await;
+                Vacancy::release_all(&vacancies).await;
                 return Err(Error::from(mistake).into());
             }
             Err(error) => {
@@ -171,30 +174,35 @@ impl Cache {
             }
         };
         let (format, mut vacancies) = (self.inner.pipeline.value_format(), vacancies.into_iter());
-        let mut requests = OrderedFutures::default();
+        let (mut requests, mut unshared) = (OrderedFutures::default(), Vec::new());
         for values in values.chunks(CHUNK_CLAIMS) {
             let mut encoded = Vec::with_capacity(values.len());
             for (value, vacancy) in values.iter().zip(vacancies.by_ref()) {
                 match format.write_readable(value) {
                     Ok(bytes) => encoded.push((vacancy, Bytes::from(bytes))),
-                    Err(why) => vacancy.not_shared(&why.into()),
+                    Err(why) => unshared.push_mut(vacancy).not_shared(&why.into()),
                 }
             }
             let pending = PendingFill::begin(self, encoded.iter().map(|(vacancy, value)| (vacancy, value)));
             match pending {
-                Some(pending) => pending.spawn(Box::pin(fill(encoded))),
+                Some(pending) => {
+                    let encoded = Arc::<[_]>::from(encoded);
+                    pending.spawn(|| Box::pin(fill(Arc::clone(&encoded))));
+                }
                 None => requests.send(fill(encoded)).await,
             }
         }
+        Vacancy::release_all(&unshared).await;
         while requests.next().await.is_some() {}
         Ok(values)
     }
 }
 
-async fn fill(encoded: Vec<(Vacancy, Bytes)>) {
-    let fills = encoded.iter().map(|(vacancy, value)| (vacancy, value.clone())).collect();
+async fn fill(encoded: impl AsRef<[(Vacancy, Bytes)]>) {
+    let fills = encoded.as_ref().iter().map(|(vacancy, value)| (vacancy, value.clone())).collect();
     // The fills count and log their own errors.
-    drop(Vacancy::fill_many_cbor(fills, None, &[]).await);
+    let results = Vacancy::fill_many_cbor(fills, None, &[]).await;
+    Vacancy::end_all(encoded.as_ref(), &results).await;
 }
 
 pub(super) async fn fail_waiters(vacancies: &[Vacancy], why: &str) {

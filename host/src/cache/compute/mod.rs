@@ -11,20 +11,15 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error as ThisError;
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
-use tokio::time::timeout;
-use tracing::Instrument as _;
 
 use self::pending_fills::PendingFill;
 use super::claim::recursion::Computation;
-use super::faults::is_outage;
 use super::{Cache, Found, Key, Vacancy};
-use crate::clock::MAX_TIME;
-use crate::error::{Error, Invalid};
+use crate::error::Error;
 
 mod many;
 pub(super) mod pending_fills;
+mod refresh;
 
 /// Why there is no value.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
@@ -71,8 +66,8 @@ impl Cache {
     ///
     /// # Errors
     /// [`ComputeError::Compute`] with the error of this caller's own computation; [`ComputeError::Failed`] with another caller's;
-    /// [`ComputeError::Cache`] with those of [`Cache::lookup`]. Among them is [`Invalid::Recursive`] if the same task is already
-    /// computing this entry, directly or through other entries.
+    /// [`ComputeError::Cache`] with those of [`Cache::lookup`]. Among them is [`Invalid::Recursive`](crate::error::Invalid::Recursive) if the
+    /// same task is already computing this entry, directly or through other entries.
     #[doc(alias("singleflight", "memoize", "cache stampede"))]
     pub async fn get_or_try_insert_with<T, E, F>(
         &self,
@@ -167,87 +162,6 @@ impl Cache {
         }
     }
 
-    /// [`Cache::get_or_try_insert_with`] without waiting for a refresh. The caller that refreshes the entry gets the stale value
-    /// too, if there still is one: after [`CacheSettings::soft_timeout`], which is at once by default. Stale values exist with
-    /// [`Herd`](super::Herd) protection.
-    ///
-    /// The computation is a task of its own on this tokio runtime, so it continues when the caller has its answer or is dropped.
-    /// It can take [`CacheSettings::refresh_timeout`]. After that, or if it fails or panics, another caller can compute the value.
-    /// If it fails, the caller gets the stale value if there is one, and the error is logged.
-    /// [`CacheSettings::cache_failures`](super::CacheSettings::cache_failures) decides when the next attempt is made: by default by
-    /// the next reader.
-    ///
-    /// ```
-    /// # async fn example(pages: bellwether::Cache) -> Result<(), bellwether::cache::ComputeError<std::io::Error>> {
-    /// let page: String = pages.get_or_refresh_with("home", || async { std::fs::read_to_string("home.html") }).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Those of [`Cache::get_or_try_insert_with`]. A computation that took too long or panicked is [`ComputeError::Failed`].
-    ///
-    /// [`CacheSettings::soft_timeout`]: super::CacheSettings::soft_timeout
-    /// [`CacheSettings::refresh_timeout`]: super::CacheSettings::refresh_timeout
-    #[doc(alias = "stale-while-revalidate")]
-    pub async fn get_or_refresh_with<T, E, F>(
-        &self,
-        key: impl Into<Key<'_>>,
-        compute: impl FnOnce() -> F + Send + 'static,
-    ) -> Result<T, ComputeError<E>>
-    where
-        T: Serialize + DeserializeOwned + Send + 'static,
-        E: Display + Send + 'static,
-        F: Future<Output = Result<T, E>> + Send + 'static,
-    {
-        let vacancy = match self.value_or_vacancy(key).await? {
-            Ok(value) => return Ok(value),
-            Err(vacancy) => vacancy,
-        };
-        let stale = vacancy.stale_value().await.unwrap_or_else(|error| {
-            if is_outage(&error) {
-                self.warn_without_store(&error);
-            } else {
-                self.count_unreadable(&error);
-            }
-            None
-        });
-        let time_limit = self.inner.outage.refresh_timeout.min(MAX_TIME);
-        let (sender, mut receiver) = oneshot::channel();
-        let (cache, has_stale) = (self.clone(), stale.is_some());
-        let computation = vacancy.computation(!has_stale);
-        let refresh = async move {
-            let computed = vacancy.compute(computation, || compute().map_ok(|value| (value, None)));
-            let computed = if let Ok(computed) = timeout(time_limit, computed).await {
-                computed
-            } else {
-                let why = format!("it took over {time_limit:?}");
-                vacancy.fail_waiters(&why).await;
-                Err(ComputeError::Failed(why))
-            };
-            drop(vacancy);
-            if has_stale && let Err(error) = &computed {
-                let (tenant, cache) = (cache.tenant(), cache.name());
-                tracing::warn!(tenant, cache, %error, "an entry could not be refreshed: it keeps its stale value for now");
-            }
-            // A caller that got the stale value does not wait any longer.
-            drop(sender.send(computed));
-        };
-        // The lookup that gave this vacancy ran within a runtime.
-        let runtime = Handle::try_current().map_err(|_| Error::from(Invalid::NoRuntime))?;
-        runtime.spawn(refresh.in_current_span());
-        let Some(stale) = stale else {
-            return receiver.await.unwrap_or_else(|_| Err(ComputeError::Failed("it panicked".to_owned())));
-        };
-        let soft_timeout = self.inner.outage.soft_timeout.min(MAX_TIME);
-        if !soft_timeout.is_zero()
-            && let Ok(Ok(Ok(value))) = timeout(soft_timeout, &mut receiver).await
-        {
-            return Ok(value);
-        }
-        Ok(stale)
-    }
-
     /// The value, or the duty to compute it.
     async fn value_or_vacancy<T: DeserializeOwned, E>(
         &self,
@@ -270,6 +184,7 @@ async fn run<F: Future>(computation: Computation, vacancies: &[Vacancy], compute
         Err(panic) => panic,
     };
     many::fail_waiters(vacancies, "it panicked").await;
+    Vacancy::release_all(vacancies).await;
     resume_unwind(panic)
 }
 
@@ -296,7 +211,10 @@ impl Vacancy {
         };
         match self.cache.inner.pipeline.value_format().write_readable(&value) {
             Ok(bytes) => self.store_computed(bytes.into(), expire).await,
-            Err(why) => self.not_shared(&why.into()),
+            Err(why) => {
+                self.not_shared(&why.into());
+                self.release().await;
+            }
         }
         Ok(value)
     }
@@ -304,31 +222,23 @@ impl Vacancy {
     /// The fill counts and logs its own errors.
     async fn store_computed(self: &Arc<Self>, value: Bytes, expire: Option<Duration>) {
         let Some(pending) = PendingFill::begin(&self.cache, std::iter::once((&**self, &value))) else {
-            return drop(self.fill_cbor(value, expire).await);
+            return drop(self.end_with(self.fill_cbor(value, expire).await).await);
         };
-        let vacancy = Arc::clone(self);
-        pending.spawn(Box::pin(async move { drop(vacancy.fill_cbor(value, expire).await) }));
+        pending.spawn(|| {
+            let (vacancy, value) = (Arc::clone(self), value.clone());
+            Box::pin(async move { drop(vacancy.end_with(vacancy.fill_cbor(value, expire).await).await) })
+        });
     }
 
     /// The value to return in place of a computation's error, if there is one.
     pub(super) async fn value_despite<T: DeserializeOwned>(&self, error: &str) -> Option<T> {
         let cache = &self.cache;
-        let value = self.computation_failed_cbor(error).await;
+        let value = self.end_with(self.computation_failed_cbor(error).await).await;
         let value = value.and_then(|value| value.map(|value| cache.value_from_cbor(&value)).transpose());
         value.unwrap_or_else(|why| {
             let (tenant, cache) = (cache.tenant(), cache.name());
             tracing::warn!(tenant, cache, error = %why, "a failed computation is not recorded, or the stale value not read");
             None
         })
-    }
-
-    /// The stale value, if it can still be served.
-    async fn stale_value<T: DeserializeOwned>(&self) -> Result<Option<T>, Error> {
-        let Some((key, stored)) = self.stale_entry().await? else { return Ok(None) };
-        let bytes = stored.len();
-        let value = self.cache.inner.pipeline.decode(key, stored.clone()).await?;
-        let value = self.cache.value_from_cbor(&value)?;
-        self.cache.inner.metrics.stale(bytes);
-        Ok(Some(value))
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::Instrument as _;
 
 use crate::account::Account;
+use crate::cache::claim::background::Work;
 use crate::cache::claim::in_process::Place;
 use crate::cache::claim::lease::ClaimLease;
 use crate::cache::{Cache, Vacancy};
@@ -82,14 +83,14 @@ impl PendingFill {
         Some(fill)
     }
 
-    /// Runs the fill on a task, for which `wait_idle` and the removal of the tenant wait.
-    pub(super) fn spawn(self, fill: BoxFuture<'static, ()>) {
+    /// Runs a fill on a task, for which `wait_idle` and the removal of the tenant wait. A second fill follows if that task stops.
+    pub(super) fn spawn(self, fill: impl Fn() -> BoxFuture<'static, ()>) {
         let (inner, runtime) = (Arc::clone(&self.cache.inner), self.runtime.clone());
         let held = (self, inner.store.account().map(Account::cleanup_token));
+        let [first, again] = [(); 2].map(|()| inner.store.charged(fill()));
         // The caller's next request or response is sent first, so that the value is compressed while that travels.
-        let fill = inner.store.charged(fill);
-        let task = yield_now().then(|()| fill).map(|()| drop(held));
-        inner.ongoing.claims.spawn(task.in_current_span(), &runtime);
+        let (first, again) = (yield_now().then(|()| first).in_current_span(), again.map(|()| drop(held)).in_current_span());
+        inner.ongoing.claims.background.supervise((Work::Fill, &*inner.store.free), first, again, &runtime);
     }
 }
 

@@ -38,6 +38,9 @@ mod waiting;
 /// How often a call asks again, because it has come too late for its claims.
 const MAX_DELAYS: usize = 3;
 
+/// How long a call waits for the release of claims that it does not return. It is short, because the call's own time may be over.
+const RELEASE_TIME: Duration = Duration::from_millis(500);
+
 /// How a call reads its entries.
 pub(in crate::cache) struct Request<R> {
     pub(in crate::cache) purpose: Purpose,
@@ -381,6 +384,13 @@ impl<'a, 'n> Call<'a, 'n> {
         };
         if self.rules.wait().is_some() {
             self.record_history(window);
+        }
+        if ended.is_err() {
+            self.entries.iter_mut().for_each(|entry| entry.held = Held::Nothing);
+        }
+        // A wait can end while it asks for the claim. The process may end as soon as the call returns.
+        if ended.as_ref().map_or_else(|error| !matches!(error, Error::Unavailable(_)), |()| self.waits_since.is_some()) {
+            self.cache.inner.ongoing.claims.background.wait_for_releases(self.keys, RELEASE_TIME).await;
         }
         ended
     }

@@ -100,7 +100,7 @@ async fn batch_that_is_dropped_during_its_claims_releases_them() {
     let (store, [cache]) = processes();
     store.fail(Op::Claim, Fault::Late(SECOND), 2);
     assert!(timeout(SECOND / 2, cache.lookup_many::<u8, _>(["a", "b"], SECOND)).await.is_err());
-    cache.inner.ongoing.claims.wait_idle().await;
+    cache.inner.ongoing.claims.background.wait_idle().await;
     assert_eq!(kinds(&cache.lookup_many::<u8, _>(["a", "b"], Duration::ZERO).await.unwrap()), "vv");
 }
 

@@ -36,7 +36,7 @@ async fn joined_gets_have_their_own_errors_and_defer_large_and_stale_values() {
     sleep(2 * SECOND).await;
     assert_eq!(get(&cache, "acnslsa", true).await, "hemdddh");
     assert!(contract::get(&cache, &["s".into(), "c".into()], GetOptions::default()).await.is_err());
-    cache.inner.ongoing.claims.wait_idle().await;
+    cache.inner.ongoing.claims.background.wait_idle().await;
     assert_eq!(get(&cache, "anslsa", false).await, "hmmhmh");
     assert_eq!(get(&cache, "s", true).await, "h", "another caller refreshes it");
 }

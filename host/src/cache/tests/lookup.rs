@@ -87,7 +87,7 @@ async fn dropped_vacancy_passes_to_the_next_waiter_at_once() {
     drop(first);
     let second = waiter.await.unwrap();
     assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
-    here.inner.ongoing.claims.wait_idle().await;
+    here.inner.ongoing.claims.background.wait_idle().await;
     assert!(second.fill(&2, None).await.unwrap());
     assert_eq!(hit(&here, Duration::ZERO).await, 2);
 }
@@ -108,7 +108,7 @@ async fn delete_or_set_cancels_a_running_computation() {
     let third = vacancy(&here, Duration::ZERO).await;
     there.set("a", &4, None).await.unwrap();
     drop(third);
-    here.inner.ongoing.claims.wait_idle().await;
+    here.inner.ongoing.claims.background.wait_idle().await;
     assert_eq!(hit(&here, Duration::ZERO).await, 4);
 }
 
@@ -162,14 +162,14 @@ async fn dropped_lookups_leave_nothing_behind() {
         // Each is dropped at another await.
         let mut lookup = Box::pin(here.lookup::<u8>("a", LONG));
         assert!(matches!((&mut lookup).now_or_never(), Some(Ok(Found::Vacant(_)))), "the memory store answers at once");
-        here.inner.ongoing.claims.wait_idle().await;
+        here.inner.ongoing.claims.background.wait_idle().await;
     }
     let kept = vacancy(&there, Duration::ZERO).await;
     let waits: Vec<_> = (0..10).map(|_| Box::pin(timeout(SECOND, here.lookup::<u8>("a", LONG)))).collect();
     assert!(join_all(waits).await.iter().all(Result::is_err));
     assert!(here.inner.ongoing.in_process.is_empty());
     drop(kept);
-    there.inner.ongoing.claims.wait_idle().await;
+    there.inner.ongoing.claims.background.wait_idle().await;
     vacancy(&here, Duration::ZERO).await;
 }
 
@@ -201,7 +201,7 @@ async fn failed_fill_can_be_repeated_or_left_to_others() {
     assert!(here.delete("a").await.unwrap());
     kept = vacancy(&here, Duration::ZERO).await;
     assert!(kept.fill(&"x".repeat(17 << 20), None).await.is_err());
-    here.inner.ongoing.claims.wait_idle().await;
+    here.inner.ongoing.claims.background.wait_idle().await;
     vacancy(&there, Duration::ZERO).await;
 }
 
@@ -236,6 +236,6 @@ async fn lookup_serves_the_stale_value_until_the_herd_timeout() {
     // A released entry is due at once.
     tokio::time::sleep(10 * SECOND).await;
     drop(vacancy(&here, Duration::ZERO).await);
-    here.inner.ongoing.claims.wait_idle().await;
+    here.inner.ongoing.claims.background.wait_idle().await;
     drop(vacancy(&there, Duration::ZERO).await);
 }

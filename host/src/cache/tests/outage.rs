@@ -133,7 +133,7 @@ async fn outage_lookup_retries_until_its_deadline_or_returns_a_vacancy() {
     assert!(!alone.is_claimed());
     assert!(cache.lookup::<u8>("a", Duration::MAX).now_or_never().is_none(), "another caller has the vacancy");
     store.go(false);
-    cache.inner.ongoing.claims.wait_idle().await;
+    cache.inner.ongoing.claims.background.wait_idle().await;
     assert!(!alone.fill(&1, None).await.unwrap(), "even though the store is back and has no value");
     assert_eq!(cache.get::<u8>("a").await.unwrap(), None);
 }
@@ -309,6 +309,6 @@ async fn read_only_store_serves_the_stale_value() {
         assert!(matches!(cache.lookup::<u8>("a", wait).await.unwrap(), Found::Hit(1)), "{wait:?}");
     }
     store.fail(Op::Claim, Fault::RequestLost, 0);
-    cache.inner.ongoing.claims.wait_idle().await;
+    cache.inner.ongoing.claims.background.wait_idle().await;
     assert_eq!(cache.get::<u8>("a").await.unwrap(), None, "a reader is to compute it as soon as the store can record a claim");
 }

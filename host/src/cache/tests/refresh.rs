@@ -72,9 +72,9 @@ async fn refresh_that_fails_panics_or_hangs_releases_its_claim() {
     let began = Instant::now();
     assert_eq!(here.get_or_refresh_with("a", failing).await, Ok(1));
     assert_eq!(began.elapsed(), Duration::ZERO, "it failed before the soft timeout");
-    here.inner.ongoing.claims.wait_idle().await;
+    here.inner.ongoing.claims.background.wait_idle().await;
     assert!(is_vacant(&there).await);
-    there.inner.ongoing.claims.wait_idle().await;
+    there.inner.ongoing.claims.background.wait_idle().await;
 
     let (sender, receiver) = oneshot::channel();
     let panics = || async move {
@@ -83,17 +83,17 @@ async fn refresh_that_fails_panics_or_hangs_releases_its_claim() {
     };
     assert_eq!(here.get_or_refresh_with::<u8, String, _>("a", panics).await, Ok(1));
     receiver.await.unwrap();
-    here.inner.ongoing.claims.wait_idle().await;
+    here.inner.ongoing.claims.background.wait_idle().await;
     assert!(is_vacant(&there).await);
-    there.inner.ongoing.claims.wait_idle().await;
+    there.inner.ongoing.claims.background.wait_idle().await;
 
     assert_eq!(here.get_or_refresh_with::<u8, String, _>("a", pending).await, Ok(1));
     sleep(18 * SECOND).await;
     assert!(!is_vacant(&there).await, "it may still come");
     sleep(2 * SECOND).await;
-    here.inner.ongoing.claims.wait_idle().await;
+    here.inner.ongoing.claims.background.wait_idle().await;
     assert!(is_vacant(&there).await);
-    there.inner.ongoing.claims.wait_idle().await;
+    there.inner.ongoing.claims.background.wait_idle().await;
     // Without a stale value, the caller gets the error.
     here.delete("a").await.unwrap();
     let hung = here.get_or_refresh_with::<u8, String, _>("a", pending).await;

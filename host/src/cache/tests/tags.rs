@@ -90,7 +90,7 @@ async fn invalidated_entry_is_deleted_by_its_next_reader() {
         Found::Vacant(vacancy) => vacancy,
         other => panic!("{other:?}"),
     });
-    cache.inner.ongoing.claims.wait_idle().await;
+    cache.inner.ongoing.claims.background.wait_idle().await;
     assert!(stored("c").await.is_none());
 }
 

@@ -150,3 +150,15 @@ async fn response_with_no_cache_is_confirmed_for_each_client() {
         sleep(20 * SECOND).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn wait_idle_waits_until_a_revalidation_is_stored() {
+    let mut site = Site::counting(&[("cache-control", "s-maxage=10, stale-while-revalidate=20")]);
+    let caches = Caches::new(site.store.clone());
+    site.layers[0] = HttpCacheLayer::open(&caches, "pages", HttpCacheOptions::default()).unwrap();
+    site.get("/", &[]).await;
+    sleep(15 * SECOND).await;
+    assert_eq!(site.get("/", &[]).await.text(), "1");
+    caches.wait_idle().await;
+    assert_eq!(site.send(1, Method::GET, "/", &[]).await.unwrap().text(), "2");
+}
