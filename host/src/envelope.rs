@@ -106,7 +106,7 @@ pub use tags::{Generation, Tag, TagState, is_tagged, tags};
 pub const VERSION: u8 = 5;
 
 /// The version with tags.
-const TAGGED: u8 = 3;
+pub(crate) const TAGGED: u8 = 3;
 
 /// The version with digests, and with tags if there are any.
 const WITH_DIGESTS: u8 = 4;

@@ -290,8 +290,9 @@ pub enum UnavailableReason {
     NotWritten(String),
     /// Other callers kept an entry busy until the time for an update was over. The update has not changed it.
     #[error(
-        "has the entry {key:?}, which other callers kept busy for {time:?}, so this update was not written: try again, raise \
-         `update_timeout`, check the store's latency, or let all callers take a lock"
+        "has the entry {key:?}, which other callers kept busy for {time:?}, so this update was not written. A caller \
+         that is slower or further from the store keeps losing to the others: let all callers take a lock, use `increment` for a \
+         counter, or use several keys. After a burst, try again or raise `update_timeout`"
     )]
     Contended {
         /// The entry's key in the store.

@@ -220,6 +220,15 @@ pub trait EntryStore: Send + Sync {
         Box::pin(async { Ok(None) })
     }
 
+    /// [`EntryStore::add_to_counter`] for a counter in an envelope of version 2 or 3 that has exactly these tags and generations. It
+    /// keeps its expiry, and a claim is voided as by [`Replacement::SameExpiry`]. A missing counter is left to [`EntryStore::swap`].
+    ///
+    /// The default is `None`, so a store that wraps another one should pass this on.
+    fn add_to_claimable_counter<'a>(&'a self, key: &'a str, request: &'a AddRequest, tags: &'a [Tag]) -> Reply<'a, Option<i64>> {
+        let _ = (key, request, tags);
+        Box::pin(async { Ok(None) })
+    }
+
     /// Restarts the expiry of an entry, in one round trip and without its value. A running refresh can still store its result. Not
     /// repeated on a lost connection.
     ///

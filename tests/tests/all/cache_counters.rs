@@ -3,15 +3,18 @@
 use std::time::Duration;
 
 use bellwether::cache::contract::{self, CborChange, Committed, WriteOptions};
-use bellwether::cache::{CacheSettings, Herd, Rate};
-use bellwether::envelope::Envelope;
+use bellwether::cache::{CacheSettings, Found, Herd, Rate};
+use bellwether::envelope::{Envelope, tags};
 use bellwether::store::{Entry, StoreBuilder};
 use bellwether::{Cache, Caches, Error};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::{Proxy, Server};
 use bytes::Bytes;
+use tokio::time::sleep;
 
 const HOUR: Duration = Duration::from_hours(1);
+const MS: Duration = Duration::from_millis(1);
+const HERD: Herd = Herd { herd_timeout: HOUR, extend_timeout: HOUR };
 
 async fn add_by_swap(cache: &Cache, by: i64) -> Result<i64, Error> {
     let (_, revision) = contract::revise(cache, "k", None).await?;
@@ -66,12 +69,109 @@ async fn increment_by_script_agrees_with_the_swap_byte_for_byte() {
 }
 
 #[tokio::test]
+async fn increment_with_tags_or_herd_agrees_with_the_swap_byte_for_byte() {
+    let server = Server::start().unwrap();
+    let (store, mut commands) = (StoreBuilder::new(server.url()).open().await.unwrap(), Counting::on(&server).unwrap());
+    let most: Vec<_> = (0..16).map(|number| format!("{number:0128}")).collect();
+    let kinds = [(Some(HERD), &most[..0]), (None, &most[..1]), (Some(HERD), &most[..])];
+    for (serializer, (herd, names)) in ["cbor", "json", "none"].into_iter().flat_map(|stage| kinds.map(|kind| (stage, kind))) {
+        let cache = Caches::new(store.clone()).cache(serializer).serializer(serializer).herd(herd).expire(HOUR).open().unwrap();
+        let (cache, key) = (cache.with_tags(names).unwrap(), cache.entry_key("k").await.unwrap());
+        // Returns whether the script did it. A swap gets the entry a second time.
+        let mut agree = async |bytes: Bytes, by| {
+            let entry = Entry { key: key.clone(), bytes };
+            store.set(&entry, None).await.unwrap();
+            let swapped = (add_by_swap(&cache, by).await, store.get(&key).await);
+            store.set(&entry, None).await.unwrap();
+            commands.restart().unwrap();
+            let (sum, counted) = (cache.increment("k", by, None).await, commands.so_far().unwrap());
+            assert_eq!((sum, store.get(&key).await), swapped, "{entry:?} + {by}");
+            counted.of("set") == 1 && counted.of("get") == 1 + names.len() as u64
+        };
+        for count in [0, 23, -25, 1 << 16, (1 << 53) - 1, -(1 << 53), i64::MAX] {
+            cache.delete("k").await.unwrap();
+            assert_eq!(cache.increment("k", count, None).await, Ok(count));
+            let stored = store.get(&key).await.unwrap().unwrap();
+            let (known, (written, payload)) = (tags(&stored), Envelope::open(&key, stored).unwrap());
+            // Ahead of the clock, so that both ways write the same time.
+            let whole = Envelope { created: 1 << 50, took: 7, ..written }.seal_with(&known, &payload).unwrap();
+            for by in [0, 1, -1, 123_456_789] {
+                let is_exact = [count, count.saturating_add(by)].iter().all(|number| number.unsigned_abs() < 1 << 53);
+                assert_eq!(agree(whole.clone(), by).await, is_exact, "{serializer}, {} tags: {count} + {by}", names.len());
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn increment_of_a_stale_counter_voids_its_refresh_and_keeps_its_expiry() {
+    let server = Server::start().unwrap();
+    let cache = Caches::new(StoreBuilder::new(server.url()).open().await.unwrap()).cache("views").herd(HERD).open().unwrap();
+    cache.increment("k", 1, Some(MS)).await.unwrap();
+    sleep(20 * MS).await;
+    let Ok(Found::<i64>::Vacant(refresh)) = cache.lookup("k", Duration::ZERO).await else { panic!("it is stale") };
+    assert_eq!(cache.increment("k", 1, Some(9 * HOUR)).await, Ok(2));
+    assert_eq!(refresh.fill(&100, None).await, Ok(false));
+    assert_eq!(cache.increment("k", 1, Some(9 * HOUR)).await, Ok(3));
+    assert!((1..2 * 3600).contains(&server.command::<i64>(&["TTL", "cache:views:k"]).unwrap()));
+}
+
+/// The same counter in a near process, and in one that is this much further away in each direction.
+async fn near_and_far(server: &Server, delay: Duration, herd: Option<Herd>, tag: Option<&str>) -> ([Cache; 2], Proxy) {
+    let proxy = Proxy::start(server.port()).unwrap();
+    let open = async |url| {
+        let caches = Caches::new(StoreBuilder::new(url).open().await.unwrap());
+        caches.cache("views").herd(herd).expire(HOUR).open().unwrap().with_tags(tag).unwrap()
+    };
+    let both = [open(server.url()).await, open(format!("redis://127.0.0.1:{}", proxy.port())).await];
+    proxy.delay(delay);
+    (both, proxy)
+}
+
+#[tokio::test]
+async fn increment_of_a_distant_process_does_not_lose_to_a_nearer_one() {
+    for (herd, tag) in [(None, Some("t")), (Some(HERD), None)] {
+        let server = Server::start().unwrap();
+        let ([near, far], _proxy) = near_and_far(&server, 20 * MS, herd, tag).await;
+        let (mut sum, is_done) = (0, std::cell::Cell::new(false));
+        let nearer = async {
+            while !is_done.get() {
+                near.increment("k", 1, None).await.unwrap();
+                sum += 1;
+            }
+        };
+        let distant = async {
+            for _ in 0..5 {
+                far.increment("k", 1_000_000, None).await.unwrap();
+            }
+            is_done.set(true);
+        };
+        tokio::join!(nearer, distant);
+        assert_eq!(near.get("k").await, Ok(Some(5_000_000 + sum)));
+    }
+}
+
+#[tokio::test]
+async fn increment_after_an_invalidation_does_not_follow_a_leader_that_has_read_the_tag_before() {
+    let server = Server::start().unwrap();
+    let ([near, far], _proxy) = near_and_far(&server, 100 * MS, None, Some("t")).await;
+    near.increment("k", 1, None).await.unwrap();
+    let later = async {
+        // The server has answered the leader's second read, and the reply is on its way.
+        sleep(350 * MS).await;
+        near.invalidate_tag("t").await.unwrap();
+        far.increment("k", 100, None).await.unwrap();
+    };
+    tokio::join!(far.increment("k", 1, None), later).0.unwrap();
+    assert!(near.get::<i64>("k").await.unwrap() >= Some(100));
+}
+
+#[tokio::test]
 async fn touch_needs_no_value_no_serializer_and_no_memory() {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
     let caches = Caches::new(StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).open().await.unwrap());
-    let herd = Herd { herd_timeout: HOUR, extend_timeout: HOUR };
-    for (herd, tag) in [(None, None), (Some(herd), None), (None, Some("t")), (Some(herd), Some("t"))] {
+    for (herd, tag) in [(None, None), (Some(HERD), None), (None, Some("t")), (Some(HERD), Some("t"))] {
         let open = |serializer| {
             caches
                 .cache("sessions")

@@ -126,10 +126,11 @@ impl MeteredStore {
         fn get_starts(keys: &'a [String], max: usize) -> Vec<Option<Bytes>>, 0, |found| size(found.iter().flatten());
         fn scan_keys(prefix: &'a str, hint: &'a Glob, pages: mpsc::Sender<Vec<String>>) -> (), 0, nothing;
         fn touch_entry(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, 0, nothing;
-        // `Cache::maybe_writing` counts the bytes of these three.
+        // `Cache::maybe_writing` counts the bytes of these four.
         fn invalidate(tag: &'a str) -> bool, 0, nothing;
         fn take(key: &'a str, request: &'a TakeRequest) -> u128, 0, nothing;
         fn add_to_counter(key: &'a str, request: &'a AddRequest) -> Option<i64>, 0, nothing;
+        fn add_to_claimable_counter(key: &'a str, request: &'a AddRequest, tags: &'a [Tag]) -> Option<i64>, 0, nothing;
         fn claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome, 0, |outcome| unseen_size(outcome, request);
         fn claim_within(key: &'a str, request: &'a ClaimRequest, max: usize) -> Result<ClaimOutcome, usize>,
             0, |outcome| outcome.as_ref().map_or(0, |outcome| unseen_size(outcome, request));

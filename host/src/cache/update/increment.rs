@@ -18,14 +18,14 @@ use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 
 use super::counter;
-use super::revision::{CborChange, Committed, Revision};
+use super::revision::Revision;
 use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key};
 use crate::clock::{MAX_TIME, Millis};
-use crate::envelope::{Envelope, HEADER, StageId};
+use crate::envelope::{Envelope, HEADER};
 use crate::error::{Error, Unavailable, UnavailableReason};
+use crate::store::Reply;
 use crate::store::home::is_lasting;
-use crate::store::{AddRequest, Reply};
 
 /// The script refuses numbers from this size on.
 const EXACT: u64 = 1 << 53;
@@ -48,8 +48,10 @@ struct Lists {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Way {
+    /// One script, without a read.
     Script,
-    Swap,
+    /// A read, and then a script or a swap.
+    Update,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,8 @@ struct Waiter {
     cache: Cache,
     by: i64,
     runtime: Option<Id>,
+    /// When it was listed, if its leader reads the entry.
+    since: Option<Instant>,
     answer: oneshot::Sender<Attempt>,
 }
 
@@ -79,6 +83,14 @@ struct QueueEntry<'a> {
     number: u64,
 }
 
+/// What a leader has read of its counter.
+#[derive(Clone, Copy, Default)]
+struct Base {
+    count: i64,
+    /// See [`Revision::covers_calls_until`].
+    covers_calls_until: Option<Instant>,
+}
+
 enum Role<T> {
     Leader(T),
     Follower(Attempt),
@@ -99,7 +111,7 @@ impl Cache {
             {
                 sum
             } else {
-                Box::pin(increment.by_swap(deadline, envelope.is_some())).await?
+                Box::pin(increment.by_update(deadline, envelope.is_some())).await?
             };
             answer_claim();
             Ok(sum)
@@ -121,7 +133,7 @@ impl Increment {
             return attempt;
         }
         let write = move |Self { cache, key, by, .. }| async move {
-            let request = AddRequest { by, envelope, is_text: envelope.serializer != StageId::CBOR, kept };
+            let request = counter::add_request(by, envelope, kept);
             let add = async { cache.inner.store.add_to_counter(&key, &request).await };
             let attempt = cache.maybe_writing(key.len() + COUNTER_BYTES, add, Option::is_some).await;
             if let Ok(Some(sum)) = attempt {
@@ -130,12 +142,12 @@ impl Increment {
             }
             (attempt, ())
         };
-        self.lead(Way::Script, 0, write).await?.0
+        self.lead(Way::Script, Base::default(), write).await?.0
     }
 
-    async fn by_swap(&self, deadline: Instant, is_prepaid: bool) -> Result<i64, Error> {
+    async fn by_update(&self, deadline: Instant, is_prepaid: bool) -> Result<i64, Error> {
         let mut revision = loop {
-            match self.prepare(Way::Swap, Revision::read_in_turn(&self.cache, &self.key, deadline)).await {
+            match self.prepare(Way::Update, Revision::read_in_turn(&self.cache, &self.key, deadline)).await {
                 Role::Leader(read) => break read?.1,
                 Role::Follower(attempt) => {
                     if let Some(sum) = attempt? {
@@ -146,13 +158,10 @@ impl Increment {
         };
         revision.is_prepaid = is_prepaid;
         loop {
-            let count = revision.count().unwrap_or(0);
-            let write = move |Self { cache, by, expire, .. }| async move {
-                let done = revision.attempt(CborChange::Increment(by), expire, &cache.tags).await;
-                (done.map(|done| if let Some(Committed::Sum(sum)) = done { Some(sum) } else { None }), revision)
-            };
+            let base = Base { count: revision.count().unwrap_or(0), covers_calls_until: revision.covers_calls_until() };
+            let write = move |Self { by, expire, .. }| async move { (revision.add(by, expire).await, revision) };
             let attempt;
-            (attempt, revision) = self.lead(Way::Swap, count, write).await?;
+            (attempt, revision) = self.lead(Way::Update, base, write).await?;
             if let Some(sum) = attempt? {
                 return Ok(sum);
             }
@@ -184,14 +193,14 @@ impl Increment {
         Role::Follower(answer.unwrap_or_else(|| Err(self.unanswered())))
     }
 
-    /// Has `write` add the total of this increment and those that wait to a counter at `count`. Answers these, and returns its own sum.
+    /// Has `write` add the total of this increment and those that wait to a counter. Answers these, and returns its own sum.
     async fn lead<T: Send + 'static, F: Future<Output = (Attempt, T)> + Send + 'static>(
         &self,
         way: Way,
-        count: i64,
+        base: Base,
         write: impl FnOnce(Self) -> F,
     ) -> Result<(Attempt, T), Error> {
-        let (total, mut followers) = self.take_followers(way, count);
+        let (total, mut followers) = self.take_followers(way, base);
         let write = write(Self { by: total, ..self.clone() });
         let Some(runtime) = Handle::try_current().ok().filter(|_| !followers.is_empty()) else {
             let (attempt, rest) = write.await;
@@ -218,14 +227,17 @@ impl Increment {
     }
 
     /// Returns the total too. An increment that would overflow, or exceed its guest's quota, stays and gets its own error.
-    fn take_followers(&self, way: Way, count: i64) -> (i64, Vec<Waiter>) {
+    fn take_followers(&self, way: Way, Base { count, covers_calls_until }: Base) -> (i64, Vec<Waiter>) {
         let fits = |total: &i64| total.unsigned_abs() < EXACT && count.checked_add(*total).is_some();
         let (mut total, mut lists) = (self.by, self.lists());
         let Some(list) = lists.by_entry.get_mut(&(Arc::clone(&self.key), way)).filter(|_| fits(&total)) else {
             return (total, Vec::new());
         };
         let (own_runtime, has_runtime) = (program_runtime(), Handle::try_current().is_ok());
-        let follows = |_: &u64, Waiter { cache, by, runtime, .. }: &mut Waiter| {
+        let follows = |_: &u64, Waiter { cache, by, runtime, since, .. }: &mut Waiter| {
+            if covers_calls_until.is_some_and(|until| *since > Some(until)) {
+                return false;
+            }
             // The leader's runtime may end or idle before it has answered.
             if runtime.is_some_and(|other| !has_runtime || own_runtime.is_some_and(|own| own != other)) {
                 return false;
@@ -283,8 +295,10 @@ fn answer(followers: Vec<Waiter>, mut attempt: Attempt) -> Attempt {
 
 impl<'a> QueueEntry<'a> {
     fn new(increment: &'a Increment, way: Way, runtime: Option<Id>) -> (Self, oneshot::Receiver<Attempt>) {
+        let since = (way == Way::Update).then(Instant::now);
         let ((answer, receiver), mut lists) = (oneshot::channel(), increment.lists());
-        let (number, waiter) = (lists.next_number, Waiter { cache: increment.cache.clone(), by: increment.by, runtime, answer });
+        let (number, waiter) =
+            (lists.next_number, Waiter { cache: increment.cache.clone(), by: increment.by, runtime, since, answer });
         lists.next_number = number.wrapping_add(1);
         lists.by_entry.entry((Arc::clone(&increment.key), way)).or_default().insert(number, waiter);
         (Self { increment, way, number }, receiver)

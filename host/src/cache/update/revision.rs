@@ -56,7 +56,7 @@ pub(in crate::cache) struct Revision {
     turn: Option<KeyTurn>,
     deadline: Instant,
     conflicts: u32,
-    /// Whether a request that the store has declined has paid for the first write.
+    /// Whether a request that the store has declined has paid for the next write.
     pub(super) is_prepaid: bool,
 }
 
@@ -144,6 +144,39 @@ impl Revision {
         })
     }
 
+    /// The moment by which increments have to have begun to share its write. A later one may follow an invalidation that the read
+    /// has missed, and would be lost with the entry.
+    pub(super) fn covers_calls_until(&self) -> Option<Instant> {
+        (self.seen.has_value && self.seen.stored.as_deref().is_some_and(is_tagged)).then_some(self.seen.at)
+    }
+
+    /// Adds to the counter, and returns the sum. `None` for a conflict.
+    pub(super) async fn add(&mut self, by: i64, expire: Option<Duration>) -> Result<Option<i64>, Error> {
+        if let Some(sum) = self.add_by_script(by).await? {
+            self.turn.iter().for_each(KeyTurn::finish);
+            return Ok(Some(sum));
+        }
+        let done = self.attempt(CborChange::Increment(by), expire, &self.cache.tags).await?;
+        Ok(if let Some(Committed::Sum(sum)) = done { Some(sum) } else { None })
+    }
+
+    /// Adds to a counter with tags or a stale period, whatever its count is by now. A swap would keep losing to quicker processes.
+    async fn add_by_script(&mut self, by: i64) -> Result<Option<i64>, Error> {
+        let Self { cache, key, seen, is_prepaid, .. } = self;
+        let is_counter = |stored: &&Bytes| seen.has_value && seen.count.is_some() && counter::is_claimable(stored);
+        let envelope = cache.inner.pipeline.plain_envelope(cache.inner.store.now());
+        let Some((stored, envelope)) = seen.stored.as_ref().filter(is_counter).zip(envelope) else { return Ok(None) };
+        let known = tags(stored);
+        if !keeps_tags(&cache.tags, &known) {
+            return Ok(None);
+        }
+        let prepaid = std::mem::replace(is_prepaid, true).then(|| cache.inner.store.prepaid());
+        let request = counter::add_request(by, envelope, None);
+        let add = async { prepaid.as_ref().unwrap_or(&cache.inner.store).add_to_claimable_counter(key, &request, &known).await };
+        let sum = cache.maybe_writing(key.len() + stored.len(), add, Option::is_some).await?;
+        Ok(sum.inspect(|_| cache.inner.metrics.written(1, stored.len())))
+    }
+
     /// `None` for a conflict.
     pub(super) fn attempt(
         &self,
@@ -200,7 +233,7 @@ impl Revision {
             Some(EntryLifetime { due, kept }) => Replacement::NewExpiry { bytes: &bytes, due, kept },
             None => Replacement::SameExpiry(&bytes),
         };
-        let prepaid = (self.is_prepaid && self.conflicts == 0).then(|| cache.inner.store.prepaid());
+        let prepaid = self.is_prepaid.then(|| cache.inner.store.prepaid());
         if !cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new, hold).await? {
             return Ok(None);
         }
@@ -226,7 +259,7 @@ impl Revision {
             None => None,
         };
         let known = if self.seen.has_value && self.cache.has_envelope() { tags(stored) } else { Vec::new() };
-        let has_same_tags = names.is_empty() || names.iter().eq(known.iter().map(|tag| &tag.name));
+        let has_same_tags = keeps_tags(names, &known);
         // The generations that were read stay, so that an invalidation since then also ends the new value.
         let (tags, tags_kept) = if has_same_tags && (known.is_empty() || lifetime.is_none()) {
             (known, None)
@@ -273,7 +306,7 @@ impl Revision {
     /// Follows a conflict.
     pub(super) async fn read_again(&mut self) -> Result<Option<Bytes>, Error> {
         self.cache.inner.metrics.conflict();
-        self.conflicts = self.conflicts.saturating_add(1);
+        (self.conflicts, self.is_prepaid) = (self.conflicts.saturating_add(1), false);
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Err(contended(&self.cache, &self.key));
@@ -345,6 +378,11 @@ impl Cache {
 async fn check_held(guard: Option<&dyn LockHolder>) -> Result<(), Error> {
     let Some(guard) = guard else { return Ok(()) };
     guard.check_held().await.map_err(Error::not_written)
+}
+
+/// Whether a write with these tags leaves an entry the `known` ones.
+fn keeps_tags(names: &[String], known: &[Tag]) -> bool {
+    names.is_empty() || names.iter().eq(known.iter().map(|tag| &tag.name))
 }
 
 /// The times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.

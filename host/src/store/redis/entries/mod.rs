@@ -277,13 +277,11 @@ impl EntryStore for RedisStore {
     }
 
     fn add_to_counter<'a>(&'a self, key: &'a str, request: &'a AddRequest) -> Reply<'a, Option<i64>> {
-        async move {
-            match self.write_once(EntryScript::Add(key, request)).await? {
-                Value::Nil => Ok(None),
-                sum => integer(&sum).map(Some).map_err(|fault| self.error(fault, key)),
-            }
-        }
-        .boxed()
+        self.add(EntryScript::Add(key, request)).boxed()
+    }
+
+    fn add_to_claimable_counter<'a>(&'a self, key: &'a str, request: &'a AddRequest, tags: &'a [Tag]) -> Reply<'a, Option<i64>> {
+        self.add(EntryScript::AddClaimable(key, request, tags, self.waiter().publish)).boxed()
     }
 
     fn touch_entry<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome> {
@@ -345,6 +343,14 @@ impl EntryStore for RedisStore {
 }
 
 impl RedisStore {
+    /// Runs a script that adds to a counter. `None` if it has declined.
+    async fn add(&self, script: EntryScript<'_>) -> Result<Option<i64>, Error> {
+        match self.write_once(script).await? {
+            Value::Nil => Ok(None),
+            sum => integer(&sum).map(Some).map_err(|fault| self.error(fault, script.key())),
+        }
+    }
+
     /// Runs a script that is not repeated after a lost reply. So a refusal of the server proves that it has not happened.
     async fn write_once(&self, script: EntryScript<'_>) -> Result<Value, Error> {
         self.executor.call(&Request::Entry(script)).await.map_err(|fault| self.write_error(fault, script.key()))

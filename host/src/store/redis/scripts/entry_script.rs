@@ -8,7 +8,7 @@ use redis::{Cmd, Value};
 
 use super::{Script, time_or_none};
 use crate::clock::{Millis, millis};
-use crate::envelope::{Claim, EntryHeader, Envelope, Generation, Tag, tag_section, tags};
+use crate::envelope::{CLAIMABLE_HEADER, Claim, EntryHeader, Envelope, Generation, Tag, tag_section, tags};
 use crate::store::redis::connection::request_error::{RequestError, integer, time_left, unexpected_reply};
 use crate::store::{
     AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, INVALIDATION_RETENTION, Replacement,
@@ -40,6 +40,8 @@ pub(crate) enum EntryScript<'a> {
     Swap(&'a SwapRequest<'a>, &'static str, Option<&'a Condition<'a>>),
     /// See `entry_add.lua`.
     Add(&'a str, &'a AddRequest),
+    /// See `entry_add_claimable.lua`.
+    AddClaimable(&'a str, &'a AddRequest, &'a [Tag], &'static str),
     /// See `entry_touch.lua`.
     Touch(&'a str, &'a TouchRequest),
     /// See `rate_take.lua`.
@@ -76,6 +78,7 @@ impl<'a> EntryScript<'a> {
             | Self::Discard(key, ..)
             | Self::Ttl(key)
             | Self::Add(key, _)
+            | Self::AddClaimable(key, ..)
             | Self::Touch(key, _)
             | Self::Take(key, _)
             | Self::Invalidate(key) => key,
@@ -103,6 +106,7 @@ impl<'a> EntryScript<'a> {
             Self::Swap(.., None) => &super::ENTRY_SWAP,
             Self::Swap(..) => &super::ENTRY_SWAP_IF_HELD,
             Self::Add(..) => &super::ENTRY_ADD,
+            Self::AddClaimable(..) => &super::ENTRY_ADD_CLAIMABLE,
             Self::Touch(..) => &super::ENTRY_TOUCH,
             Self::Take(..) => &super::RATE_TAKE,
             Self::Tag(_) => &super::TAG_BEGIN,
@@ -172,7 +176,16 @@ impl<'a> EntryScript<'a> {
                 time_or_none(&mut command, expire);
             }
             Self::Swap(swap, publish, _) => swap_arguments(&mut command, swap, publish),
-            Self::Add(_, add) => add_arguments(&mut command, add),
+            Self::Add(_, add) => {
+                add_arguments(&mut command, add, &add.envelope.seal(&[]).unwrap_or_default());
+                time_or_none(&mut command, add.kept);
+            }
+            Self::AddClaimable(_, add, tags, publish) => {
+                // Any expiry gives an envelope without tags the version 2.
+                let empty = Envelope { expires: Some(1), ..add.envelope }.seal_with(tags, &[]).unwrap_or_default();
+                add_arguments(&mut command, add, &empty);
+                command.arg(empty.get(CLAIMABLE_HEADER..).unwrap_or_default()).arg(publish);
+            }
             Self::Touch(_, TouchRequest { due, kept, tags }) => {
                 time_or_none(&mut command, *kept);
                 time_or_none(&mut command, *due);
@@ -213,15 +226,11 @@ fn swap_arguments(command: &mut Cmd, &SwapRequest { seen, is_exact, new, .. }: &
     }
 }
 
-fn add_arguments(command: &mut Cmd, AddRequest { by, envelope, is_text, kept }: &AddRequest) {
-    let sealed = envelope.seal(&[]).unwrap_or_default();
+/// The arguments of `counter.lua`. `empty` is the counter's envelope without a payload.
+fn add_arguments(command: &mut Cmd, AddRequest { by, envelope, is_text, .. }: &AddRequest, empty: &[u8]) {
     // The fields before `created`.
-    let begin = sealed.get(..14).unwrap_or_default();
-    command.arg(begin).arg(crc32fast::hash(begin)).arg(by).arg(envelope.created);
-    time_or_none(command, *kept);
-    if *is_text {
-        command.arg("text");
-    }
+    let begin = empty.get(..14).unwrap_or_default();
+    command.arg(begin).arg(crc32fast::hash(begin)).arg(by).arg(envelope.created).arg(if *is_text { "text" } else { "" });
 }
 
 /// Parses the reply of `entry_touch.lua`.

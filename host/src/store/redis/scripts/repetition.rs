@@ -71,7 +71,7 @@ impl Request<'_> {
             // A second copy could undo another client's write, or count twice.
             Self::Set(..) | Self::Entry(EntryScript::Fill(..) | EntryScript::Increment(..) | EntryScript::Take(..)) => Never,
             // A second copy would count twice. It changes `created`, so a swap that has read the entry before it fails.
-            Self::Entry(EntryScript::Add(..)) => Never,
+            Self::Entry(EntryScript::Add(..) | EntryScript::AddClaimable(..)) => Never,
             // A second copy could undo the expiry of a later write. So can a late one, as a late set replaces its value.
             Self::Entry(EntryScript::Touch(..)) => Never,
             // A second copy would report a conflict with the first, and the caller would apply its change twice. A late one needs the
