@@ -26,6 +26,7 @@ mod fuzz_corpus;
 mod harness;
 mod herd;
 mod http_cache;
+mod leaving_callers;
 mod lock_quorum;
 mod lock_redis;
 mod lock_scripts;

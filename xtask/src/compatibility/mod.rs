@@ -18,7 +18,8 @@ mod types;
 mod typescript;
 
 /// The commits of the releases, the newest first.
-pub(crate) const RELEASES: [&str; 8] = ["5d042e56", "ec01f2b5", "5f191d24", "9bb1756e", "4282f13", "6000e5e", "85c1061", "d172a53"];
+pub(crate) const RELEASES: [&str; 8] =
+    ["5d042e56", "ec01f2b5", "5f191d24", "9bb1756e", "4282f13", "6000e5e", "85c1061", "d172a53"];
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps) -> Result<()> {
