@@ -18,8 +18,8 @@ const SDKS: [(&str, &str, &[&str]); 3] = [
 /// The crates of the SDK for Rust. The tests of a guest run on the library.
 const CRATES: [&str; 3] = ["guest-sdk", "host", "host/cbor"];
 
-/// The modules of the library that no guest reaches: those for operators, and deprecated names.
-const UNREACHED: [&str; 4] = ["inventory", "conversion", "refused_path", "compat"];
+/// The modules of the library that no guest reaches: those for operators, those that open a store, and deprecated names.
+const UNREACHED: [&str; 6] = ["inventory", "conversion", "refused_path", "address", "open", "compat"];
 
 /// What tools leave behind.
 const LEFT_OUT: [&str; 2] = ["__pycache__", "node_modules"];
@@ -138,7 +138,7 @@ fn crate_files(root: &Path, name: &str, out: &Path) -> io::Result<Vec<File>> {
 /// The source without the statements that declare or export the modules of [`UNREACHED`].
 fn without_unreached(text: &str) -> String {
     let is_unreached = |line: &str| {
-        let declared = line.trim_start_matches("pub(super) ").strip_prefix("mod ");
+        let declared = line.trim_start_matches("pub(super) ").trim_start_matches("pub ").strip_prefix("mod ");
         let path = declared.or_else(|| Some(line.strip_prefix("pub use ")?.trim_start_matches("crate::")));
         path.and_then(|path| path.split([';', ':']).next()).is_some_and(|module| UNREACHED.contains(&module))
     };
