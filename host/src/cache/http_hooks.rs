@@ -5,7 +5,6 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::claim::ask::{ClaimReply, Claimant, Question};
 use super::{Cache, CacheBuilder, Caches, Key, Pinned, StageChoice, Vacancy};
 use crate::error::{Error, Limit};
 
@@ -36,14 +35,7 @@ impl Cache {
     /// it.
     pub(crate) async fn claim_early(&self, key: &str, content: Option<&[u8]>, began: Instant) -> Result<Option<Vacancy>, Error> {
         let key = self.stored_key((key, self.parse_content(content)?.as_ref())).await?;
-        let claimant = Claimant { cache: self, memory: None, patience: Duration::ZERO, invalidated: None };
-        match claimant.claim(&key, Question { early: u64::MAX, ..Question::default() }).await? {
-            ClaimReply::Claimed(lease) => {
-                let tags = self.hold_tags(&self.inner.store).await?;
-                Ok(Some(Vacancy::new(self.clone(), lease, &tags, self.inner.ongoing.in_process.now()).begun_at(began)))
-            }
-            _ => Ok(None),
-        }
+        Ok(self.claim_at_once(&key, u64::MAX).await?.map(|vacancy| vacancy.begun_at(began)))
     }
 
     /// Deletes an entry even if the tenant's requests are spent, for a caller that could not report the refusal.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::background::{PendingRelease, release_and_hand_off};
 use super::guard::Guard;
@@ -25,7 +25,10 @@ use crate::error::{Error, Limit, LossReason, NotHeld, Unavailable, UnavailableRe
 use crate::names::LockKeys;
 use crate::store::{AcquireRequest, Attempt, QueueMode, Renewal, Route, Token};
 use crate::util::backoff::{back_off, random};
-use crate::util::supervisor::Ticket;
+use crate::util::supervisor::{Phase, Ticket};
+
+/// How long an acquire whose time is over waits for the release of what it may have. It matters only that the request is sent.
+pub(super) const WITHDRAWAL_TIME: Duration = Duration::from_millis(500);
 
 /// Acquires the lock; see [`Lock::acquire`].
 pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Error> {
@@ -71,7 +74,7 @@ async fn acquire_with_token(
         Ok(Some(obtained)) => obtained,
         Ok(None) => {
             if pending.leave_queue() {
-                let _ = limit.bound(store, Box::pin(pending.withdraw().map(Ok)).as_mut()).await;
+                let _ = Box::pin(timeout(WITHDRAWAL_TIME, pending.withdraw())).await;
             }
             return Break(Ok(None));
         }
@@ -332,7 +335,8 @@ impl<'a> PendingAcquire<'a> {
         let Lock { shared, keys, options, .. } = self.lock;
         let token = request.token.clone();
         // Before it joins, because the queue ends the rest when the waiter's turn comes.
-        ticket.set_resting(self.exposure < Exposure::Lease && !self.holds_others && !token.has_stray_request());
+        let may_have_lease = self.exposure == Exposure::Lease || self.holds_others || token.has_stray_request();
+        ticket.set_phase(if may_have_lease { Phase::Due } else { Phase::Resting });
         let in_use = self.in_use.insert(TokenInUse::begin(&token));
         let waiter =
             self.waiter.insert(shared.queues.join(self.lock, request, queueing, self.full_lease, ticket.clone(), &self.runtime));
@@ -343,7 +347,7 @@ impl<'a> PendingAcquire<'a> {
         let report = async {
             in_use.called().await;
             (self.ready_since, self.exposure) = (Some(Instant::now()), Exposure::Lease);
-            ticket.set_resting(false);
+            ticket.set_phase(Phase::Due);
             if let Err(error) = shared.queues.store().report_ready(keys, &token).await {
                 tracing::debug!(lock = keys.name(), %error, "not reported as ready: the grant will be confirmed");
             }
@@ -367,7 +371,7 @@ impl<'a> PendingAcquire<'a> {
             self.full_lease = if is_full { FullLease::Offered } else { waiter.full_lease };
             self.waiter = None;
             self.exposure = Exposure::Lease;
-            ticket.set_resting(false);
+            ticket.set_phase(Phase::Working);
         }
         wakeup
     }
@@ -446,7 +450,7 @@ impl<'a> PendingAcquire<'a> {
     /// the release, for a request that arrives late.
     pub(super) async fn withdraw(&mut self) {
         let Some(request) = &self.request else { return };
-        self.ticket.iter().for_each(|ticket| ticket.set_resting(false));
+        self.ticket.iter().for_each(|ticket| ticket.set_phase(Phase::Due));
         let release = HandoffOffer::release(None, &request.token, self.in_use.is_some().then_some(request));
         let _ = self.lock.shared.queues.store().release(&self.lock.keys, release).await;
     }

@@ -6,13 +6,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all, select_all};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::Instrument;
 
-use super::acquire::{Exposure, PendingAcquire, may_pass};
+use super::acquire::{Exposure, PendingAcquire, WITHDRAWAL_TIME, may_pass};
 use super::guard::while_not_lost;
 use super::lease::Lease;
 use super::lease::held::HeldState;
@@ -312,7 +311,7 @@ impl<'a> PendingAcquireAll<'a> {
             Err(error @ Error::Unavailable(_)) => return Break(Err(error)),
             Err(error) => Err(error),
         };
-        let _ = limit.bound(store, Box::pin(self.withdraw().map(Ok)).as_mut()).await;
+        let _ = Box::pin(timeout(WITHDRAWAL_TIME, self.withdraw())).await;
         Break(result)
     }
 

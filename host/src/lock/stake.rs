@@ -1,7 +1,6 @@
 //! What a caller may hold in the store without a guard, and how that is released if the caller stops.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -13,9 +12,10 @@ use super::{Lock, Shared, runtime};
 use crate::error::{Error, LossReason};
 use crate::names::LockKeys;
 use crate::store::AcquireRequest;
-use crate::util::supervisor::{Duty, Supervised, TakenOver};
+use crate::util::supervisor::{Duty, Phase, Supervised, TakenOver};
 
-/// How often an acquire is taken back after one offer. A caller that is always late needs more time, or it would never get a lock.
+/// How often an acquire's own request is taken back after one offer. A caller that is always late needs more time, or it would never
+/// get a lock.
 const PROMPT_TAKE_BACKS: u32 = 2;
 
 pub(super) enum Stake {
@@ -37,25 +37,25 @@ pub(super) struct AcquireStake {
     pub(super) request: AcquireRequest,
 }
 
-/// How often one acquire has held up others, because nobody polled it.
+/// How often one acquire was not polled during a request of its own.
 #[derive(Debug, Default)]
 pub(super) struct TakeBacks(u32);
 
 impl TakeBacks {
     /// Supervises the acquire's next token.
     pub(super) fn supervise(&self, first: &Lock, others: &[Lock], request: AcquireRequest) -> Result<Supervised<Stake>, Error> {
-        let (shared, owner, patience) = (Arc::clone(&first.shared), first.owner.clone(), self.patience(&request));
+        let (shared, owner, patience) = (Arc::clone(&first.shared), first.owner.clone(), request.kept.duration());
         let others = others.iter().map(|lock| Arc::clone(&lock.keys)).collect();
         let stake = AcquireStake { shared, owner, first: Arc::clone(&first.keys), others, held: Vec::new(), request };
-        Ok(first.shared.background.supervise(Stake::Acquire(stake), patience, &runtime()?))
+        let call = first.shared.background.supervise(Stake::Acquire(stake), patience, &runtime()?);
+        if let Some(further) = self.0.checked_sub(PROMPT_TAKE_BACKS) {
+            call.extend_work(4_u32.saturating_pow(further + 1));
+        }
+        Ok(call)
     }
 
     pub(super) fn count(&mut self, taken: TakenOver) {
-        self.0 = self.0.saturating_add((!taken.was_resting).into());
-    }
-
-    fn patience(&self, request: &AcquireRequest) -> Duration {
-        request.kept.duration().saturating_mul(4_u32.saturating_pow((self.0 + 1).saturating_sub(PROMPT_TAKE_BACKS)))
+        self.0 = self.0.saturating_add((taken.phase == Phase::Working).into());
     }
 }
 

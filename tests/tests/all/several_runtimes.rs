@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd, NearLimits};
+use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd, NearLimits, Ttl};
 use bellwether::lock::{Locks, Quorum};
 use bellwether::store::address::{Credentials, CredentialsProvider};
 use bellwether::store::{Store, StoreBuilder};
@@ -237,6 +237,25 @@ fn refresh_is_stored_before_wait_idle_returns_also_after_its_runtime_has_idled()
     // Longer than an offer.
     std::thread::sleep(20 * MOMENT);
     run(&own, caches.wait_idle());
+    assert_eq!(run(&own, carts.get("key")), Ok(Some(2)));
+}
+
+#[test]
+fn refresh_that_begins_after_its_timeout_is_still_stored() {
+    let (server, own) = (Server::start().unwrap(), runtime());
+    let caches = Caches::new(open(&own, &server.url()));
+    let settings = CacheSettings::default().herd(Herd { herd_timeout: NEVER, extend_timeout: NEVER }).refresh_timeout(5 * MOMENT);
+    let carts = caches.cache("carts").settings(settings).open().unwrap();
+    run(&own, carts.set("key", &1, Some(MOMENT / 10))).unwrap();
+    std::thread::sleep(MOMENT);
+    assert_eq!(run(&own, carts.get_or_refresh_with("key", || async { Ok::<_, String>(2) })), Ok(1));
+    // It returns when the claim is released.
+    run(&runtime(), caches.wait_idle());
+    run(&own, async {
+        while carts.ttl("key").await.unwrap() != Ttl::Persistent {
+            sleep(MOMENT / 10).await;
+        }
+    });
     assert_eq!(run(&own, carts.get("key")), Ok(Some(2)));
 }
 

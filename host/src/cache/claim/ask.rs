@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 use super::lease::ClaimLease;
 use super::record::ComputeOutcome;
-use crate::cache::Cache;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation};
 use crate::cache::tags::InvalidatedEntry;
+use crate::cache::{Cache, Vacancy};
 use crate::envelope::Claim;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::store::sending::{pipelined, when_sent};
@@ -68,6 +68,18 @@ pub(in crate::cache) enum ClaimReply {
     TooLarge,
     /// While the caller waited, a computation in this process had a result that the store does not keep.
     Shared(ComputeOutcome),
+}
+
+impl Cache {
+    /// Claims an entry without a read before, if it is missing or due within `early` milliseconds. `key` is the store's.
+    pub(in crate::cache) async fn claim_at_once(&self, key: &str, early: u64) -> Result<Option<Vacancy>, Error> {
+        let claimant = Claimant { cache: self, memory: None, patience: Duration::ZERO, invalidated: None };
+        let ClaimReply::Claimed(lease) = claimant.claim(key, Question { early, ..Question::default() }).await? else {
+            return Ok(None);
+        };
+        let tags = self.hold_tags(&self.inner.store).await?;
+        Ok(Some(Vacancy::new(self.clone(), lease, &tags, self.inner.ongoing.in_process.now()).delivered()))
+    }
 }
 
 impl Claimant<'_> {

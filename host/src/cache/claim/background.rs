@@ -15,12 +15,15 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::store::{Store, home};
 use crate::util::lock;
-use crate::util::supervisor::{Duty, Supervisor, TASK_PATIENCE};
+use crate::util::supervisor::{Duty, Phase, Supervisor, TASK_PATIENCE};
 
 /// The tasks of one store's caches.
 #[derive(Debug, Default)]
 pub(in crate::cache) struct Background {
-    tasks: TaskTracker,
+    /// Releases and fills.
+    repeatable: TaskTracker,
+    /// Other tasks, by the call of `wait_idle` after which they began. In a busy process, they never end all at once.
+    rounds: Mutex<Vec<TaskTracker>>,
     supervisor: Supervisor<Repetition>,
     unanswered: Releases,
 }
@@ -51,7 +54,17 @@ struct Repetition {
 impl Background {
     /// Starts a task that [`Self::wait_idle`] waits for.
     pub(in crate::cache) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
-        self.tasks.spawn_on(task, runtime);
+        let token = self.join_round();
+        runtime.spawn(task.map(|()| drop(token)));
+    }
+
+    fn join_round(&self) -> TaskTrackerToken {
+        let mut rounds = lock(&self.rounds);
+        if let Some(open) = rounds.last().filter(|round| !round.is_closed()) {
+            return open.token();
+        }
+        rounds.retain(|round| !round.is_empty());
+        rounds.push_mut(TaskTracker::new()).token()
     }
 
     /// Runs `first` on the caller's runtime, and `again` elsewhere if that runtime stops before. `again` is dropped after the work.
@@ -62,11 +75,11 @@ impl Background {
         again: impl Future<Output = ()> + Send + 'static,
         caller: &Handle,
     ) {
-        let repetition = Repetition { work, run: self.tasks.track_future(again).boxed() };
+        let repetition = Repetition { work, run: self.repeatable.track_future(again).boxed() };
         let supervised = self.supervisor.supervise(repetition, TASK_PATIENCE, store.renewal_runtime(caller));
         if work == Work::Fill && !home::may_idle(caller) {
             // A repeated fill moves the store's connections for good, which a service that is only late must not pay for.
-            supervised.ticket().set_resting(true);
+            supervised.ticket().set_phase(Phase::Resting);
         }
         supervised.spawn(first, caller);
     }
@@ -91,11 +104,18 @@ impl Background {
         }
     }
 
-    /// Waits until no task is left.
+    /// Waits for the tasks that are under way, and for those that they start.
     pub(in crate::cache) async fn wait_idle(&self) {
+        // Twice, because a request to the handler of an HTTP cache starts a task that stores its response.
+        for _ in 0..2 {
+            let rounds = lock(&self.rounds).iter().inspect(|round| _ = round.close()).cloned().collect::<Vec<_>>();
+            for round in rounds {
+                round.wait().await;
+            }
+        }
         // A closed tracker accepts new tasks. It only means that `wait` returns when there are none.
-        self.tasks.close();
-        self.tasks.wait().await;
+        self.repeatable.close();
+        self.repeatable.wait().await;
     }
 }
 

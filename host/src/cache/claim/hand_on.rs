@@ -17,7 +17,7 @@ use crate::error::Error;
 /// A vacancy that is dropped sooner has delayed other processes by less than taking turns would.
 const SHORT_COMPUTATION: Duration = Duration::from_millis(20);
 
-/// How long a call waits for its releases, on a store that names no timeout.
+/// How long a call waits for the release of its claim. That covers three round trips to another continent.
 const RELEASE_TIME: Duration = Duration::from_secs(1);
 
 /// The longest time for which a process without waiters remembers that it has stepped back.
@@ -65,9 +65,8 @@ impl Vacancy {
     pub(in crate::cache) async fn release(&self) {
         if self.is_open() {
             self.hand_on();
-            let inner = &self.cache.inner;
-            let limit = inner.store.free.response_timeout().unwrap_or(RELEASE_TIME);
-            inner.ongoing.claims.background.wait_for_releases(std::slice::from_ref(&self.place.key), limit).await;
+            let background = &self.cache.inner.ongoing.claims.background;
+            background.wait_for_releases(std::slice::from_ref(&self.place.key), RELEASE_TIME).await;
         }
     }
 

@@ -159,7 +159,7 @@ impl ClaimLease {
     }
 
     /// Whether it was answered or released.
-    pub(super) fn has_ended(&self) -> bool {
+    pub(in crate::cache) fn has_ended(&self) -> bool {
         lock(&self.state).0.has_ended
     }
 

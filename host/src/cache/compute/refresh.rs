@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tracing::Instrument as _;
 
 use super::ComputeError;
+use crate::cache::claim::lease::ClaimLease;
 use crate::cache::faults::is_outage;
 use crate::cache::{Cache, Key, Vacancy};
 use crate::clock::MAX_TIME;
@@ -76,6 +77,18 @@ impl Cache {
         let runtime = Handle::try_current().map_err(|_| Error::from(Invalid::NoRuntime))?;
         let is_running = vacancy.limit_refresh(time_limit, &runtime);
         let refresh = async move {
+            // A runtime that runs only during calls may begin the refresh after its time limit.
+            let (mut vacancy, mut is_running) = (vacancy, is_running);
+            if vacancy.lease.as_ref().is_some_and(ClaimLease::has_ended) {
+                match Box::pin(cache.claim_at_once(&vacancy.place.key, 0)).await {
+                    Ok(Some(again)) => {
+                        vacancy = Arc::new(again);
+                        is_running = vacancy.limit_refresh(time_limit, &Handle::current());
+                    }
+                    _ if has_stale => return,
+                    _ => {}
+                }
+            }
             let computed = vacancy.compute(computation, || compute().map_ok(|value| (value, None)));
             let computed = if let Ok(computed) = timeout(time_limit, computed).await {
                 computed

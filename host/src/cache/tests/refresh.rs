@@ -139,3 +139,18 @@ async fn refresh_can_use_an_entry_that_was_computed_from_its_stale_value() {
     sleep(SECOND).await;
     assert_eq!(cache.get::<u8>("a").await.unwrap(), Some(3));
 }
+
+#[tokio::test(start_paused = true)]
+async fn wait_idle_ends_although_refreshes_keep_overlapping() {
+    let [cache, _] = due(CacheSettings::default()).await;
+    let background = &Arc::clone(&cache.inner.ongoing).claims.background;
+    tokio::spawn(async move {
+        for key in (0..).map(|number: u32| number.to_string()) {
+            cache.set(&key, &1, Some(SECOND / 10)).await.unwrap();
+            sleep(SECOND / 5).await;
+            assert_eq!(cache.get_or_refresh_with(&key, || slow(2)).await, Ok(1));
+        }
+    });
+    sleep(5 * SECOND).await;
+    tokio::time::timeout(3 * SECOND, background.wait_idle()).await.unwrap();
+}

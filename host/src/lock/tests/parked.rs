@@ -78,6 +78,19 @@ async fn acquire_that_is_always_late_gets_the_lock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn waiter_that_is_parked_again_and_again_costs_one_offer_each_time() {
+    let (store, locks) = setup();
+    let (own, other) = (locks.lock("lock"), elsewhere(&store).lock("lock"));
+    let mut parked = Box::pin(own.acquire());
+    for round in 0..6 {
+        let holder = own.acquire().await.unwrap();
+        assert!(tokio::time::timeout(SECOND, &mut parked).await.is_err());
+        holder.release().await.unwrap();
+        other.acquire_within(4 * SECOND).await.unwrap().unwrap_or_else(|| panic!("round {round}")).release().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn parked_release_is_completed_and_reports_that() {
     let (store, locks) = setup();
     let (guard, other) = (lock(&locks).acquire().await.unwrap(), elsewhere(&store).lock("lock"));

@@ -24,7 +24,7 @@ use crate::names::LockKeys;
 use crate::store::home::Home;
 use crate::store::{AcquireRequest, Attempt, HandoffOutcome, QueueMode, Store, Token};
 use crate::util::backoff::random;
-use crate::util::supervisor::Ticket;
+use crate::util::supervisor::{Phase, Ticket};
 
 mod direct_attempts;
 mod poll_timer;
@@ -210,7 +210,7 @@ impl WaitQueues {
             let offer = served.queue.offer();
             // Now, because the releaser may stop before it has the reply.
             if let Some(first) = served.queue.first().filter(|_| offer.is_some()) {
-                first.ticket.set_resting(false);
+                first.ticket.set_phase(Phase::Due);
             }
             offer
         });
@@ -256,7 +256,7 @@ impl ServedQueue {
     /// Wakes a waiter. One that is gone has settled with the store, or is about to.
     fn wake_waiter(woken: Option<(WaiterLink, Wakeup)>) {
         if let Some((link, wakeup)) = woken {
-            link.ticket.set_resting(false);
+            link.ticket.set_phase(Phase::Due);
             let _ = link.wakeup.send(wakeup);
         }
     }

@@ -14,7 +14,7 @@ use tokio::runtime::{Handle, Id};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
-use self::roster::Roster;
+use self::roster::{Roster, Stopped};
 use super::lock;
 
 mod roster;
@@ -71,11 +71,23 @@ pub(crate) struct Ticket<D> {
     number: u64,
 }
 
-/// The supervisor has taken over the duty of a future.
+/// What a future is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Others lose nothing while it stays unpolled.
+    Resting,
+    /// It waits, and may have something that others need.
+    Due,
+    /// It makes requests of its own. Each future begins in this phase.
+    Working,
+    /// Its runtime has dropped its task.
+    Dropped,
+}
+
+/// The supervisor has taken over the duty of a future, which was in this phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TakenOver {
-    /// Whether that was only because of another future in its group.
-    pub(crate) was_resting: bool,
+    pub(crate) phase: Phase,
 }
 
 impl<D: Duty> Supervisor<D> {
@@ -113,6 +125,13 @@ impl<D: Duty> Supervised<D> {
         self.ticket.clone()
     }
 
+    /// Gives the future this many times its patience while it [works](Phase::Working).
+    pub(crate) fn extend_work(&self, factor: u32) {
+        if let Some(entry) = lock(&self.ticket.supervisor.0).roster.entry(self.ticket.number) {
+            entry.extension = factor;
+        }
+    }
+
     /// Awaits the future. Either it ends, or its duty is taken over, but never both. The error has an output that came too late.
     pub(crate) fn run<F: Future>(
         &mut self,
@@ -125,7 +144,7 @@ impl<D: Duty> Supervised<D> {
             }
             if let Poll::Ready(output) = work.as_mut().poll(context) {
                 return Poll::Ready(match self.end() {
-                    Ok(_) => Ok(output),
+                    Ok(()) => Ok(output),
                     Err(taken) => Err((taken, Some(output))),
                 });
             }
@@ -157,13 +176,13 @@ impl<D: Duty> Supervised<D> {
         replaced.map(drop)
     }
 
-    /// Returns the duty, unless it has ended before.
-    fn end(&mut self) -> Result<Option<D>, TakenOver> {
+    /// Drops the duty, unless it was taken over.
+    fn end(&mut self) -> Result<(), TakenOver> {
         if std::mem::replace(&mut self.has_ended, true) {
-            return Ok(None);
+            return Ok(());
         }
         let entry = lock(&self.ticket.supervisor.0).roster.remove(self.ticket.number);
-        entry.map_or(Ok(None), |entry| entry.check().map(|()| entry.duty))
+        entry.map_or(Ok(()), |entry| entry.check())
     }
 }
 
@@ -174,11 +193,11 @@ impl<D: Duty> Drop for Supervised<D> {
 }
 
 impl<D: Duty> Ticket<D> {
-    /// Sets whether the future can stay unpolled without harm to others. A task that rests is taken over only if it is dropped.
-    pub(crate) fn set_resting(&self, is_resting: bool) {
+    /// A task that rests is taken over only if it is dropped.
+    pub(crate) fn set_phase(&self, phase: Phase) {
         let mut state = lock(&self.supervisor.0);
         if let Some(entry) = state.roster.entry(self.number).filter(|entry| entry.duty.is_some()) {
-            entry.is_resting = is_resting;
+            entry.phase = phase;
         }
     }
 
@@ -188,12 +207,18 @@ impl<D: Duty> Ticket<D> {
     }
 }
 
+/// Leaves the duty of an unfinished task to the next tick.
 struct TakeOverOnDrop<D: Duty>(Supervised<D>);
 
 impl<D: Duty> Drop for TakeOverOnDrop<D> {
     fn drop(&mut self) {
-        if let Ok(Some(duty)) = self.0.end() {
-            duty.outlive_task(&self.0.runtime);
+        let Supervised { ticket, runtime, has_ended } = &mut self.0;
+        if *has_ended {
+            return;
+        }
+        let State { roster, ticking } = &mut *lock(&ticket.supervisor.0);
+        if let Some(entry) = roster.entry(ticket.number).filter(|entry| entry.duty.is_some() && ticking.contains(&runtime.id())) {
+            (entry.phase, *has_ended) = (Phase::Dropped, true);
         }
     }
 }
@@ -215,7 +240,6 @@ impl<D: Duty> Ticks<D> {
                 let is_used = std::mem::replace(&mut last_number, roster.next_number) != roster.next_number || roster.needs(id);
                 idle_ticks = if is_used { 0 } else { idle_ticks + 1 };
                 if idle_ticks == IDLE_TICKS {
-                    roster.shrink();
                     // Under this lock, so that the next future starts a new task.
                     ticking.retain(|ticking| *ticking != id);
                     self.state = Weak::new();
@@ -223,8 +247,11 @@ impl<D: Duty> Ticks<D> {
                 }
                 roster.tick(id)
             };
-            for (duty, _roll_calls) in verdicts.taken_over {
-                duty.take_over(&self.runtime);
+            for stopped in verdicts.taken_over {
+                match stopped {
+                    Stopped { duty, phase: Phase::Dropped, .. } => duty.outlive_task(&self.runtime),
+                    Stopped { duty, .. } => duty.take_over(&self.runtime),
+                }
             }
             verdicts.to_wake.into_iter().for_each(Waker::wake);
         }
@@ -234,7 +261,11 @@ impl<D: Duty> Ticks<D> {
 impl<D> Drop for Ticks<D> {
     fn drop(&mut self) {
         if let Some(state) = self.state.upgrade() {
-            lock(&state).ticking.retain(|ticking| *ticking != self.runtime.id());
+            let mut state = lock(&state);
+            state.ticking.retain(|ticking| *ticking != self.runtime.id());
+            // Their duties are dropped outside of the mutex.
+            let dropped = state.roster.forget_dropped(self.runtime.id());
+            drop((state, dropped));
         }
     }
 }

@@ -9,7 +9,7 @@ use foldhash::{HashMap, HashSet};
 use tokio::runtime::Id;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::{Duty, TakenOver};
+use super::{Duty, Phase, TakenOver};
 
 /// After how many ticks a call counts as unanswered.
 const ANSWER_TICKS: u32 = 2;
@@ -17,11 +17,18 @@ const ANSWER_TICKS: u32 = 2;
 /// How many late polls in one tick show a busy process. With fewer, a caller has resumed the futures that it had parked.
 const BUSY_POLLS: u32 = 64;
 
+/// The most duties that one tick takes over. Their requests must not delay the renewals that share their thread, and the other
+/// futures keep their work if they resume meanwhile.
+const TAKE_OVERS: usize = 256;
+
+/// For how many futures the roster keeps room after a burst.
+const ROOM: usize = 1024;
+
 /// The supervised futures, by their numbers.
 pub(super) struct Roster<D> {
     entries: HashMap<u64, Entry<D>>,
     pub(super) next_number: u64,
-    /// The polls since the last tick. A future's first poll counts as late, because it shows nothing about the earlier futures.
+    /// The polls since the last tick.
     late_polls: u32,
     prompt_polls: u32,
 }
@@ -33,8 +40,9 @@ pub(super) struct Entry<D> {
     runtime: Id,
     /// For how many ticks it may stay unpolled.
     patience: u32,
-    /// Whether others lose nothing while it stays unpolled.
-    pub(super) is_resting: bool,
+    /// How many times as long it may take in [`Phase::Working`].
+    pub(super) extension: u32,
+    pub(super) phase: Phase,
     waker: Option<Waker>,
     silence: Silence,
     /// Callers that wait until it is polled, ends or is taken over.
@@ -50,19 +58,25 @@ struct Silence {
     called_at: Option<u32>,
 }
 
-/// What a tick has decided. It is performed outside of the mutex.
+/// The duty of a future that has stopped.
+pub(super) struct Stopped<D> {
+    pub(super) duty: D,
+    pub(super) phase: Phase,
+    _roll_calls: Vec<TaskTrackerToken>,
+}
+
+/// What a tick has decided, in the order of the futures' ages. It is performed outside of the mutex.
 pub(super) struct Verdicts<D> {
     pub(super) to_wake: Vec<Waker>,
-    /// The oldest first, each with the roll calls that wait for it.
-    pub(super) taken_over: Vec<(D, Vec<TaskTrackerToken>)>,
+    pub(super) taken_over: Vec<Stopped<D>>,
 }
 
 impl<D: Duty> Roster<D> {
     pub(super) fn add(&mut self, duty: D, runtime: Id, patience: u32) -> u64 {
-        let (number, silence, roll_calls) = (self.next_number, Silence::default(), Vec::new());
+        let (number, silence, roll_calls, duty) = (self.next_number, Silence::default(), Vec::new(), Some(duty));
         self.next_number += 1;
-        self.entries
-            .insert(number, Entry { duty: Some(duty), runtime, patience, is_resting: false, waker: None, silence, roll_calls });
+        let entry = Entry { duty, runtime, patience, extension: 1, phase: Phase::Working, waker: None, silence, roll_calls };
+        self.entries.insert(number, entry);
         number
     }
 
@@ -78,7 +92,7 @@ impl<D: Duty> Roster<D> {
     pub(super) fn polled(&mut self, number: u64, waker: &Waker) -> Result<Option<Waker>, TakenOver> {
         let Some(entry) = self.entries.get_mut(&number) else { return Ok(None) };
         entry.check()?;
-        let is_late = std::mem::take(&mut entry.silence).is_unanswered() || entry.waker.is_none();
+        let is_late = std::mem::take(&mut entry.silence).is_unanswered();
         let polls = if is_late { &mut self.late_polls } else { &mut self.prompt_polls };
         *polls = polls.saturating_add(1);
         entry.roll_calls.clear();
@@ -88,7 +102,7 @@ impl<D: Duty> Roster<D> {
 
     /// Calls the futures that do not rest. Each keeps a clone of `token` until it answers.
     pub(super) fn call_all(&mut self, token: &TaskTrackerToken) -> Vec<Waker> {
-        let active = self.entries.values_mut().filter(|entry| entry.duty.is_some() && !entry.is_resting);
+        let active = self.entries.values_mut().filter(|entry| entry.duty.is_some() && entry.phase != Phase::Resting);
         let call = |entry: &mut Entry<D>| {
             entry.roll_calls.push(token.clone());
             entry.call()
@@ -101,41 +115,60 @@ impl<D: Duty> Roster<D> {
         self.entries.values().any(|entry| entry.is_of(runtime))
     }
 
-    /// Frees the room of a burst.
-    pub(super) fn shrink(&mut self) {
-        self.entries.shrink_to(2 * self.entries.len());
-    }
-
     pub(super) fn tick(&mut self, runtime: Id) -> Verdicts<D> {
         // A busy process is late, but it keeps its work.
         let (late, prompt) = (std::mem::take(&mut self.late_polls), std::mem::take(&mut self.prompt_polls));
         let is_busy = late > BUSY_POLLS.saturating_add(prompt.saturating_mul(4));
-        let (mut to_wake, mut silent_groups, mut stopped_groups) = (Vec::new(), HashSet::default(), HashSet::default());
-        let is_counted = |entry: &&mut Entry<D>| entry.is_of(runtime) && (!entry.is_resting || entry.silence.called_at.is_some());
-        for entry in self.entries.values_mut().filter(is_counted) {
+        let (mut silent_groups, mut stopped_groups) = (HashSet::default(), HashSet::default());
+        for entry in self.entries.values_mut().filter(|entry| entry.is_of(runtime) && entry.is_watched()) {
             entry.silence.ticks = entry.silence.ticks.saturating_add(1);
             entry.silence.excused = entry.silence.excused.saturating_add(is_busy.into());
-            if entry.silence.ticks >= entry.patience / 3 {
-                to_wake.extend(entry.call());
-            }
-            if !entry.is_resting && !is_busy && entry.silence.is_unanswered() {
+            if entry.phase != Phase::Resting && !is_busy && entry.silence.is_unanswered() {
                 silent_groups.extend(entry.group().map(str::to_owned));
                 stopped_groups.extend(entry.group().filter(|_| entry.is_overdue()).map(str::to_owned));
             }
         }
-        let mut taken_over = Vec::new();
-        for (number, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_of(runtime)) {
-            let is_in =
-                |groups: &HashSet<String>| !groups.is_empty() && entry.group().is_some_and(|group| groups.contains(group));
-            if entry.is_overdue() || entry.silence.is_unanswered() && is_in(&stopped_groups) {
-                taken_over.extend(entry.duty.take().map(|duty| (*number, duty, std::mem::take(&mut entry.roll_calls))));
-                to_wake.extend(entry.waker.take());
-            } else if is_in(&silent_groups) {
-                to_wake.extend(entry.call());
+        let (mut to_wake, mut stopped) = (Vec::new(), Vec::new());
+        for (&number, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_of(runtime)) {
+            let is_in = |groups: &HashSet<_>| !groups.is_empty() && entry.group().is_some_and(|group| groups.contains(group));
+            // A future that works has a patience of its own.
+            if entry.is_overdue() || entry.phase != Phase::Working && entry.silence.is_unanswered() && is_in(&stopped_groups) {
+                stopped.push((entry.phase == Phase::Resting, number));
+            } else if is_in(&silent_groups) || entry.is_watched() && entry.silence.ticks >= entry.patience / 3 {
+                to_wake.extend(entry.call().map(|waker| (number, waker)));
             }
         }
-        taken_over.sort_unstable_by_key(|(number, ..)| *number);
-        Verdicts { to_wake, taken_over: taken_over.into_iter().map(|(_, duty, roll_calls)| (duty, roll_calls)).collect() }
+        // Those that hold up others come first.
+        stopped.sort_unstable();
+        let taken_over = stopped.into_iter().take(TAKE_OVERS).filter_map(|(_, number)| {
+            let (stopped, waker) = self.take_over(number)?;
+            to_wake.extend(waker.map(|waker| (number, waker)));
+            Some(stopped)
+        });
+        let taken_over = taken_over.collect();
+        // Waiters that begin again then keep their order.
+        to_wake.sort_unstable_by_key(|(number, _)| *number);
+        self.entries.shrink_to(ROOM.max(4 * self.entries.len()));
+        Verdicts { to_wake: to_wake.into_iter().map(|(_, waker)| waker).collect(), taken_over }
+    }
+
+    fn take_over(&mut self, number: u64) -> Option<(Stopped<D>, Option<Waker>)> {
+        let entry = self.entries.get_mut(&number)?;
+        let stopped =
+            Stopped { duty: entry.duty.take()?, phase: entry.phase, _roll_calls: std::mem::take(&mut entry.roll_calls) };
+        let waker = entry.waker.take();
+        if entry.phase == Phase::Dropped {
+            self.entries.remove(&number);
+        }
+        Some((stopped, waker))
+    }
+}
+
+impl<D> Roster<D> {
+    /// Removes the futures that were dropped, and that only this runtime would have taken over.
+    pub(super) fn forget_dropped(&mut self, runtime: Id) -> Vec<Entry<D>> {
+        let dropped = self.entries.extract_if(|_, entry| entry.runtime == runtime && entry.phase == Phase::Dropped);
+        dropped.map(|(_, entry)| entry).collect()
     }
 }
 
@@ -147,7 +180,7 @@ impl<D> Default for Roster<D> {
 
 impl<D: Duty> Entry<D> {
     pub(super) fn check(&self) -> Result<(), TakenOver> {
-        if self.duty.is_some() { Ok(()) } else { Err(TakenOver { was_resting: self.is_resting }) }
+        if self.duty.is_some() { Ok(()) } else { Err(TakenOver { phase: self.phase }) }
     }
 
     fn is_of(&self, runtime: Id) -> bool {
@@ -159,7 +192,18 @@ impl<D: Duty> Entry<D> {
     }
 
     fn is_overdue(&self) -> bool {
-        !self.is_resting && self.silence.ticks - self.silence.excused > self.patience
+        let ticks = self.silence.ticks - self.silence.excused;
+        match self.phase {
+            Phase::Resting => false,
+            Phase::Due => ticks > self.patience,
+            Phase::Working => ticks > self.patience.saturating_mul(self.extension),
+            Phase::Dropped => true,
+        }
+    }
+
+    /// Whether its ticks are counted.
+    fn is_watched(&self) -> bool {
+        self.phase != Phase::Resting || self.silence.called_at.is_some()
     }
 
     /// Returns the waker, unless the future was called before.

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::collections::VecDeque;
 use std::future::pending;
 
 use futures_util::FutureExt as _;
@@ -7,6 +8,7 @@ use futures_util::future::{BoxFuture, poll_immediate};
 use tokio::runtime::Builder;
 use tokio::time::Instant;
 
+use super::Phase::{Due, Resting};
 use super::*;
 
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -36,9 +38,9 @@ impl Setup {
     }
 
     /// A future that waits for ever, after its first poll.
-    async fn waiting(&self, name: &'static str, is_resting: bool) -> BoxFuture<'static, TakenOver> {
+    async fn waiting(&self, name: &'static str, phase: Phase) -> BoxFuture<'static, TakenOver> {
         let mut supervised = self.supervise(name);
-        supervised.ticket().set_resting(is_resting);
+        supervised.ticket().set_phase(phase);
         let mut future = async move { supervised.run(pin!(pending::<()>())).await.unwrap_err().0 }.boxed();
         assert!(poll_immediate(&mut future).await.is_none());
         future
@@ -52,12 +54,12 @@ impl Setup {
 #[tokio::test(start_paused = true)]
 async fn supervisor_takes_over_from_a_parked_future_and_not_from_one_that_waits() {
     let setup = Setup::default();
-    tokio::spawn(setup.waiting("waits", false).await);
-    let (parked, _resting) = (setup.waiting("parked", false).await, setup.waiting("rests", true).await);
+    tokio::spawn(setup.waiting("waits", Due).await);
+    let (parked, _resting) = (setup.waiting("parked", Due).await, setup.waiting("rests", Resting).await);
     sleep(PATIENCE).await;
     assert!(setup.taken().is_empty());
     sleep(2 * TICK).await;
-    assert_eq!((setup.taken(), parked.await), (vec!["parked"], TakenOver { was_resting: false }));
+    assert_eq!((setup.taken(), parked.await), (vec!["parked"], TakenOver { phase: Due }));
     sleep(100 * PATIENCE).await;
     assert_eq!(setup.taken(), ["parked"]);
 }
@@ -65,35 +67,63 @@ async fn supervisor_takes_over_from_a_parked_future_and_not_from_one_that_waits(
 #[tokio::test(start_paused = true)]
 async fn supervisor_takes_over_the_parked_futures_of_a_group_together() {
     let setup = Setup::default();
-    tokio::spawn(setup.waiting("a: waits", true).await);
-    let (_first, second) = (setup.waiting("a: first", false).await, setup.waiting("a: second", true).await);
-    let _other = setup.waiting("b", true).await;
+    tokio::spawn(setup.waiting("a: waits", Resting).await);
+    let (_first, second) = (setup.waiting("a: first", Due).await, setup.waiting("a: second", Resting).await);
+    let _other = setup.waiting("b", Resting).await;
     sleep(PATIENCE + 2 * TICK).await;
-    assert_eq!((setup.taken(), second.await), (vec!["a: first", "a: second"], TakenOver { was_resting: true }));
+    assert_eq!((setup.taken(), second.await), (vec!["a: first", "a: second"], TakenOver { phase: Resting }));
 }
 
 #[tokio::test(start_paused = true)]
 async fn supervisor_leaves_a_busy_process_its_work() {
-    let (setup, mut burst) = (Setup::default(), Vec::new());
-    for _ in 0..100 {
-        for _ in 0..100 {
-            burst.push(setup.waiting("begun", false).await);
+    let (setup, mut backlog) = (Setup::default(), VecDeque::new());
+    for _ in 0..4_000 {
+        backlog.push_back(setup.waiting("late", Due).await);
+    }
+    sleep(PATIENCE / 2).await;
+    // Each future is polled once in 10 s.
+    for _ in 0..200 {
+        for _ in 0..50 {
+            assert!(poll_immediate(backlog.front_mut().unwrap()).await.is_none());
+            backlog.rotate_left(1);
         }
         sleep(TICK / 2).await;
     }
     assert!(setup.taken().is_empty());
-    sleep(PATIENCE + 2 * TICK).await;
-    assert_eq!(setup.taken().len(), burst.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_is_not_held_up_by_new_waiters() {
+    let (setup, began) = (Setup::default(), Instant::now());
+    let (_parked, mut waiters) = (setup.waiting("parked", Due).await, Vec::new());
+    while setup.taken().is_empty() {
+        waiters.push(setup.waiting("waits", Resting).await);
+        sleep(Duration::from_millis(1)).await;
+        assert!(began.elapsed() < PATIENCE + 2 * TICK);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_takes_over_a_burst_in_parts() {
+    let (setup, mut burst) = (Setup::default(), Vec::new());
+    for _ in 0..1_000 {
+        burst.push(setup.waiting("parked", Due).await);
+    }
+    sleep(PATIENCE + TICK / 2).await;
+    for count in [256, 512, 768, 1_000] {
+        sleep(TICK).await;
+        assert_eq!(setup.taken().len(), count);
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn roll_call_waits_only_for_parked_futures() {
     let (setup, began) = (Setup::default(), Instant::now());
-    tokio::spawn(setup.waiting("waits", false).await);
-    let _resting = setup.waiting("rests", true).await;
+    tokio::spawn(setup.waiting("waits", Due).await);
+    let _resting = setup.waiting("rests", Resting).await;
     setup.supervisor.roll_call().await;
     assert_eq!(began.elapsed(), Duration::ZERO);
-    let _parked = setup.waiting("parked", false).await;
+    let _parked = setup.waiting("parked", Due).await;
     setup.supervisor.roll_call().await;
     assert_eq!(setup.taken(), ["parked"]);
 }
@@ -106,6 +136,7 @@ async fn supervisor_takes_over_from_tasks_whose_runtime_idles_or_ends() {
     setup.supervise("ended").spawn(pending(), ended.handle());
     setup.supervise("done").spawn(async {}, &Handle::current());
     ended.shutdown_background();
+    sleep(2 * TICK).await;
     assert_eq!(setup.taken(), ["ended"]);
     sleep(PATIENCE + 2 * TICK).await;
     assert_eq!(setup.taken(), ["ended", "idle"]);

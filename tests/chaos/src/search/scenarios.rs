@@ -183,6 +183,7 @@ fn of_caches() -> Vec<Scenario> {
     add("counter", plain, &[K(A, Increment), K(B, Increment), K(A, Increment)]);
     add("update", herd, &[K(A, Add), K(B, Add), K(A, Touch), K(B, Add), K(C, Add)]);
     add("script-beside-swap", plain, &[K(A, Add), K(B, AddBySwap), K(A, AddTwice), K(C, Touch), K(B, AddBySwap), K(C, Add)]);
+    add("tagged-counter", tagged, &[K(A, Add), K(B, Add), K(A, AddTwice), K(B, AddBySwap), K(C, Add)]);
     add("joint-swap", herd, &[K(A, AddTwice), K(B, Add), K(C, Add)]);
     add("touch-refresh", herd, &[K(B, SetStale), K(A, Lookup), K(B, Touch), K(B, Delete), K(A, Fill), K(B, Get)]);
     add("update-under-lock", plain, &[K(A, AddUnderLock), LeasesEnd, K(B, AddUnderLock), K(C, Add), K(C, Add)]);
