@@ -21,7 +21,7 @@ use crate::cache::tags::TAG_LEASE;
 use crate::clock::{Millis, after};
 use crate::envelope::{Claim, Tag};
 use crate::error::Error;
-use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Store, Ttl};
+use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Store, Ttl, renewal_thread};
 use crate::util::backoff::{back_off, random};
 use crate::util::lock;
 
@@ -180,7 +180,13 @@ impl ClaimLease {
         let (deadline, background) = (after(Instant::now(), self.lease.duration()), &self.owner.background);
         *lock(&self.unanswered) = Some(background.begin_release(&self.key));
         let release = |path| self.store.charged(Arc::clone(&self.owned).release_before(deadline, reply, path));
-        let (here, cleanup) = (release(Path::Shared), self.store.account().map(Account::cleanup_token));
+        let cleanup = self.store.account().map(Account::cleanup_token);
+        if renewal_thread::is_current() {
+            // The caller's runtime has let a time limit pass, so it stands still.
+            let release = release(Path::Renewals).map(|()| drop(cleanup));
+            return background.spawn(release, &self.store.free.renewal_runtime(runtime));
+        }
+        let here = release(Path::Shared);
         let first = self.store.charged(OptionFuture::from(first)).then(|_| here);
         background.supervise((Work::Release, &*self.store.free), first, release(Path::Renewals).map(|()| drop(cleanup)), runtime);
     }
