@@ -92,16 +92,7 @@ impl RedisStore {
             Kind::Server | Kind::Sentinel { .. } => Topology::One(Primary::new(connector, response_timeout)),
             Kind::Cluster => Topology::Many(Cluster::new(&connector, address.endpoints.clone(), response_timeout)),
         };
-        let executor = |path| Executor::new(topology.over(path), response_timeout);
-        let shared = Self::unconnected(executor(Path::Shared), address)?;
-        // A release over these connections has to name the same place in a queue.
-        let renewals = Self { client: shared.client.clone(), ..Self::unconnected(executor(Path::Renewals), address)? };
-        let untouching = Self::unconnected(executor(Path::Shared).untouching(), address)?;
-        let store = Self {
-            renewals: Some(Box::new(renewals)),
-            untouching: Some(Arc::new(Self { touch_warning: Some(TouchWarning::default()), ..untouching })),
-            ..shared
-        };
+        let store = Self::with_all_paths(&topology, response_timeout, address)?;
         let deadline = Instant::now() + connect_timeout;
         let reached = match store.executor.topology() {
             Topology::One(primary) => primary.server.connect(Path::Shared, deadline).await.map(drop),
@@ -113,6 +104,20 @@ impl RedisStore {
             Err(fault) => return Err(store.error(fault, "")),
         }
         Ok(store)
+    }
+
+    /// A store with those for renewals and scans. None of them is connected yet.
+    fn with_all_paths(topology: &Topology, response_timeout: Duration, address: &RedisAddress) -> Result<Self, Error> {
+        let executor = |path| Executor::new(topology.over(path), response_timeout);
+        let shared = Self::unconnected(executor(Path::Shared), address)?;
+        // A release over these connections has to name the same place in a queue.
+        let renewals = Self { client: shared.client.clone(), ..Self::unconnected(executor(Path::Renewals), address)? };
+        let untouching = Self::unconnected(executor(Path::Shared).untouching(), address)?;
+        Ok(Self {
+            renewals: Some(Box::new(renewals)),
+            untouching: Some(Arc::new(Self { touch_warning: Some(TouchWarning::default()), ..untouching })),
+            ..shared
+        })
     }
 
     /// A store that connects when it is used.

@@ -137,7 +137,7 @@ async fn imports_leave_nothing_held_after_a_trap_in_the_call() {
 async fn try_without(need: Need, policy: GuestPolicy, refusal: [&str; 2]) {
     let (platform, mut wrong) = (Platform::start().await, Vec::new());
     for (function, needs) in IMPORTS {
-        let (pages, answer) = Box::pin(platform.call(function, policy.clone(), "return")).await;
+        let (pages, answer) = platform.call(function, policy.clone(), "return").await;
         let values = pages.get_many::<u8, _>(["stored", "claimed", "revised", "new"]).await.unwrap();
         let is_refused = refusal.iter().all(|part| answer.contains(part)) && values == [Some(1), None, None, None];
         let is_expected = if needs.contains(&need) { is_refused } else { answer == SUCCESS };
