@@ -55,9 +55,9 @@ impl Scene<'_> {
         Client::open(self.url, &format!("{}:", self.number), self.case).await
     }
 
-    /// Makes the call on `own`, which does not run after the call has ended. Returns when the holder has let go.
+    /// Makes the call on `own`, which runs afterwards only if the caller goes on. Returns when the holder has let go.
     fn call(&self, own: &Runtime) -> Caller {
-        let Case { call, holder, ending, hold, .. } = self.case;
+        let Case { call, holder, ending, next, hold, .. } = self.case;
         let (client, has_stopped) = (own.block_on(self.client()), &Notify::new());
         own.block_on(client.prepare());
         let let_go = async |held: calls::Hold, client: &Client| {
@@ -85,9 +85,14 @@ impl Scene<'_> {
                     holds.send(()).unwrap();
                     let_go(held, &client).await;
                 };
-                scope.spawn(move || runtime().block_on(other()));
+                let other = scope.spawn(move || runtime().block_on(other()));
                 has_begun.recv().unwrap();
-                own.block_on(run())
+                let parked = own.block_on(run());
+                // Otherwise the last request of a parked call would stay unsent until the entry is free, and get its claim.
+                while next == Next::GoesOn && !other.is_finished() {
+                    own.block_on(async { sleep(DELAY).await });
+                }
+                parked
             }
         });
         Caller { _parked: parked, client }
