@@ -6,7 +6,7 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -115,7 +115,7 @@ impl<D: Duty> Supervisor<D> {
             state.ticking.push(runtime.id());
             // A runtime that has ended drops the task at once, and that locks the mutex.
             drop(state);
-            runtime.spawn(Ticks { state: Arc::downgrade(&self.0), runtime: runtime.clone() }.run());
+            runtime.spawn(Ticks { supervisor: self.clone(), runtime: runtime.clone(), has_ended: false }.run());
         }
     }
 }
@@ -225,8 +225,10 @@ impl<D: Duty> Drop for TakeOverOnDrop<D> {
 
 /// The task that counts the ticks of one runtime.
 struct Ticks<D> {
-    state: Weak<Mutex<State<D>>>,
+    /// Its users may be gone, and have left their duties behind.
+    supervisor: Supervisor<D>,
     runtime: Handle,
+    has_ended: bool,
 }
 
 impl<D: Duty> Ticks<D> {
@@ -234,15 +236,14 @@ impl<D: Duty> Ticks<D> {
         let (id, mut idle_ticks, mut last_number) = (self.runtime.id(), 0, 0);
         loop {
             sleep(TICK).await;
-            let Some(state) = self.state.upgrade() else { return };
             let verdicts = {
-                let State { roster, ticking } = &mut *lock(&state);
+                let State { roster, ticking } = &mut *lock(&self.supervisor.0);
                 let is_used = std::mem::replace(&mut last_number, roster.next_number) != roster.next_number || roster.needs(id);
                 idle_ticks = if is_used { 0 } else { idle_ticks + 1 };
                 if idle_ticks == IDLE_TICKS {
                     // Under this lock, so that the next future starts a new task.
                     ticking.retain(|ticking| *ticking != id);
-                    self.state = Weak::new();
+                    self.has_ended = true;
                     return;
                 }
                 roster.tick(id)
@@ -260,8 +261,8 @@ impl<D: Duty> Ticks<D> {
 
 impl<D> Drop for Ticks<D> {
     fn drop(&mut self) {
-        if let Some(state) = self.state.upgrade() {
-            let mut state = lock(&state);
+        if !self.has_ended {
+            let mut state = lock(&self.supervisor.0);
             state.ticking.retain(|ticking| *ticking != self.runtime.id());
             // Their duties are dropped outside of the mutex.
             let dropped = state.roster.forget_dropped(self.runtime.id());

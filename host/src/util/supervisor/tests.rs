@@ -144,3 +144,14 @@ async fn supervisor_takes_over_from_tasks_whose_runtime_idles_or_ends() {
     sleep(2 * IDLE_TICKS * TICK).await;
     assert_eq!((setup.taken().len(), Handle::current().metrics().num_alive_tasks()), (2, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_takes_over_after_its_last_user_has_ended_with_the_runtime() {
+    let (setup, ended) = (Setup::default(), Builder::new_current_thread().build().unwrap());
+    setup.supervise("ended").spawn(pending(), ended.handle());
+    let Setup { supervisor, taken } = setup;
+    drop(supervisor);
+    ended.shutdown_background();
+    sleep(2 * TICK).await;
+    assert_eq!(*lock(&taken), ["ended"]);
+}
