@@ -40,7 +40,7 @@ pub(super) struct Cleanup {
     _waited_for: (TaskTrackerToken, Option<TaskTrackerToken>),
 }
 
-/// Who sends a release.
+/// The sender of a release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sender {
     Caller,

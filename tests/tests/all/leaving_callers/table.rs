@@ -52,7 +52,7 @@ pub(super) enum CacheCall {
     LookupMany,
 }
 
-/// Who has the lock or the claim when the call begins.
+/// The holder of the lock or the claim when the call begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {
     Nobody,
