@@ -9,6 +9,7 @@ pub mod commands;
 pub mod component;
 mod envoy;
 mod failovers;
+pub mod ports;
 pub mod process;
 pub mod proxy;
 mod python;

@@ -2,14 +2,14 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use anyhow::{Context, Result, anyhow, bail};
-use socket2::{Domain, Socket, Type};
+
+pub use crate::ports::free_port;
 
 /// Keeps a list of processes. When its input ends, it kills them and removes the directory. It ignores signals that are sent to
 /// the whole process group.
@@ -102,31 +102,6 @@ pub fn directory() -> Result<PathBuf> {
     let dir = reaper()?.root.join(NEXT.fetch_add(1, Ordering::Relaxed).to_string());
     std::fs::create_dir(&dir)?;
     Ok(dir)
-}
-
-/// Returns a free port. The port 10,000 above it is free too, for the bus of a cluster node.
-///
-/// # Errors
-/// If there is none.
-pub fn free_port() -> Result<u16> {
-    static NEXT: OnceLock<AtomicU16> = OnceLock::new();
-    // Each process starts its search at a different port, so conflicts are rare. Neighbouring ids begin far apart.
-    let next = NEXT.get_or_init(|| AtomicU16::new(u16::try_from(std::process::id() % 10_000 * 617 % 10_000).unwrap_or(0)));
-    for _ in 0..2000 {
-        // Both are below the range for outgoing connections, which could take them at any time.
-        let port = 10_000 + next.fetch_add(1, Ordering::Relaxed) % 10_000;
-        if try_port(port).is_ok() && try_port(port + 10_000).is_ok() {
-            return Ok(port);
-        }
-    }
-    bail!("no port is free")
-}
-
-/// Does not listen: a child that another thread starts meanwhile has a copy of the socket for a moment, which would keep the port.
-fn try_port(port: u16) -> std::io::Result<()> {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())
 }
 
 struct Reaper {

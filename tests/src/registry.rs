@@ -7,7 +7,8 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::component::target;
-use crate::process::{Process, directory, free_port};
+use crate::ports::free_port;
+use crate::process::{Process, directory};
 use crate::server::{Certificate, write_certificates};
 use crate::until;
 

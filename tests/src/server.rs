@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use redis::IntoConnectionInfo;
 
-use crate::process::{Process, directory, free_port};
+use crate::ports::free_port;
+use crate::process::{Process, directory};
 use crate::version::understands;
 use crate::wait::until;
 

@@ -1,8 +1,10 @@
 //! The harness itself, where a fault would make other tests fail now and then.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
+use bellwether_tests::ports::Ports;
 use bellwether_tests::wait::{until, with_limit};
 use bellwether_tests::{Cluster, Sentinel, Server};
 use tokio::signal::unix::{SignalKind, signal};
@@ -47,4 +49,11 @@ fn wait_has_a_shorter_limit_only_where_it_is_given() {
     };
     assert!(with_limit(Duration::from_millis(1), wait).unwrap_err().to_string().contains("after 1ms"));
     wait().unwrap();
+}
+
+#[test]
+fn port_of_a_killed_server_goes_to_no_other_process() {
+    let (mut one, mut other) = (Ports::new(7), Ports::new(7));
+    let ports: BTreeSet<_> = (0..120).flat_map(|_| [one.take().unwrap(), other.take().unwrap()]).collect();
+    assert_eq!(ports.len(), 240);
 }
