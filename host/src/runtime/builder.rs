@@ -472,7 +472,7 @@ impl RuntimeBuilder {
                 stages: loaded_stages,
                 prefix,
                 code,
-                slots: super::instance::slots::Slots::new(self.reserved_instances),
+                slots: super::call::capacity::Slots::new(self.reserved_instances),
                 loader,
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers, self.outgoing_http_layer)),

@@ -100,7 +100,7 @@ pub(crate) struct Inner {
     stages: stages::LoadedStages,
     prefix: Prefix,
     code: load::code::Code,
-    slots: instance::slots::Slots,
+    slots: call::capacity::Slots,
     loader: load::loader::Loader,
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,

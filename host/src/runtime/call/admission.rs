@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Call;
+use super::capacity::{Capacity, Slots};
 use super::compute_threads::at_home;
 use super::context::CallContext;
 use super::meter::Meters;
@@ -21,8 +22,6 @@ use crate::account::Account;
 use crate::account::turns::Turns;
 use crate::engine::budget::{Amount, BUDGET, ProcessBudget, Purpose};
 use crate::engine::{MemoryPool, PoolPermit};
-use crate::runtime::instance::Capacity;
-use crate::runtime::instance::slots::Slots;
 use crate::runtime::load::Loaded;
 use crate::runtime::load::code::GuestCode;
 use crate::runtime::{CallMeter, GuestError, GuestPolicy, GuestRun, metrics};

@@ -30,6 +30,7 @@ use crate::spans;
 
 mod admission;
 pub mod call_macro;
+pub(super) mod capacity;
 pub(super) mod compute_threads;
 pub(super) mod context;
 pub(super) mod meter;

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use super::capacity::{Capacity, Slots};
 use super::compute_threads::at_home;
 use super::context::CallContext;
 use super::ranking::{Origin, Ranking, RequestLimits};
@@ -18,8 +19,6 @@ use crate::account::turns::{Permit, Rank, Turns};
 use crate::clock::after;
 use crate::engine::PoolPermit;
 use crate::engine::budget::{Amount, ProcessBudget, Purpose};
-use crate::runtime::instance::Capacity;
-use crate::runtime::instance::slots::Slots;
 use crate::runtime::tenant::held::Held;
 
 /// The limits that the calls of a guest share with others. The simulation has them without a component.

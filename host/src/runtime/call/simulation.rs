@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::capacity::{Capacity, Slots};
 use super::context::CallContext;
 use super::meter::Meters;
 use super::permits::{Permits, SharedLimits, free_capacity};
@@ -21,8 +22,6 @@ use crate::account::turns::{Rank, Turns};
 use crate::account::{Account, TenantQuotas};
 use crate::engine::budget::{Amount, ProcessBudget, Purpose, SpareInstances};
 use crate::error::TenantClosed;
-use crate::runtime::instance::Capacity;
-use crate::runtime::instance::slots::Slots;
 use crate::util::lock;
 
 const SECOND: Duration = Duration::from_secs(1);

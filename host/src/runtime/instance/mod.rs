@@ -9,9 +9,9 @@ use wasmtime_wasi::I32Exit;
 
 use self::limits::GuestMeter;
 use self::pool::Wear;
-use self::slots::Slot;
 use self::state::{GuestState, Host, Outputs};
 use self::withdrawal::{SystemAccess, unless_withdrawn};
+use super::call::capacity::Capacity;
 use super::call::compute_threads::at_home;
 use super::call::context::CallContext;
 use super::load::Loaded;
@@ -19,15 +19,12 @@ use super::load::code::GuestCode;
 use super::wasi::std_stream::StdStream;
 use super::{GuestError, GuestRun, PlatformError, metrics};
 use crate::account::MemoryShare;
-use crate::engine::PoolPermit;
-use crate::engine::budget::Share;
 use crate::guest::BellwetherView as _;
 use crate::guest::observer::Observer;
 
 pub(super) mod heap;
 pub(super) mod limits;
 pub(super) mod pool;
-pub(super) mod slots;
 pub(super) mod state;
 pub(super) mod withdrawal;
 
@@ -38,13 +35,6 @@ pub(crate) struct Sandbox {
     pub(super) wear: Wear,
     /// Dropped after the store.
     capacity: Capacity,
-}
-
-/// The room that one instance has in the process.
-pub(crate) struct Capacity {
-    pub(super) pooled: Option<PoolPermit>,
-    pub(super) share: Share,
-    pub(super) _slot: Slot,
 }
 
 /// What guest code needs while it runs: see [`Sandbox::begin_call`].

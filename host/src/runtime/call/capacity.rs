@@ -1,15 +1,23 @@
-//! The limit of `reserve_instances`. Instances that wait for a caller give their slots up when a call needs one.
+//! The capacity that one instance takes, and the limit `reserve_instances`. Idle instances give their slots up when a call needs one.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::engine::budget::SpareInstances;
+use crate::engine::PoolPermit;
+use crate::engine::budget::{Share, SpareInstances};
 use crate::util::weak_set::WeakSet;
 
 /// How long a call waits for the slot of an instance that was told to end. One that computes ends at its next epoch.
 const ENDING: Duration = Duration::from_secs(1);
+
+/// The room that one instance has in the process.
+pub(crate) struct Capacity {
+    pub(crate) pooled: Option<PoolPermit>,
+    pub(crate) share: Share,
+    pub(super) _slot: Slot,
+}
 
 pub(crate) struct Slots {
     /// `None` without a limit.
