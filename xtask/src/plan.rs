@@ -106,7 +106,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["host/src/store/", "host/src/lock/", "host/src/cache/", "tests/chaos/"], &[FullSearch]),
         (&["cli/src/", "cli/tests/", "cli/build.rs", "examples/", "stages/", "tests/"], &[OtherSystems]),
         (&["host/src/engine/", "host/src/runtime/", "cli/src/call/", "examples/plugins/tickets/"], &[Aarch64]),
-        (&["host/src/runtime/call/scheduler/"], &[Scheduler]),
+        (&["host/src/runtime/cpu/scheduler/"], &[Scheduler]),
         (&["tests/bench/"], &[BenchPeers]),
         (&["host/src/oci/", "host/src/runtime/load/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
         (&["deploy/"], &[DeployFiles, Dashboard]),

@@ -10,7 +10,7 @@ use wasmtime::component::Linker;
 use wasmtime_wasi::I32Exit;
 
 use super::call::ranking::Origin;
-use super::call::route::Route;
+use super::cpu::route::Route;
 use super::error::GuestError;
 use super::instance::Sandbox;
 use super::instance::state::{GuestState, Host};

@@ -6,9 +6,9 @@ use futures_util::future::BoxFuture;
 use tokio_util::task::TaskTracker;
 use wasmtime::{Engine, Store};
 
-use super::call::compute_threads::{Placement, Run};
-use super::call::scheduler::Treatment;
 use super::call::supervisor::{Deadline, Returned, Supervisor};
+use super::cpu::scheduler::Treatment;
+use super::cpu::threads::{Placement, Run};
 use super::error::GuestError;
 use super::instance::heap::keeping_turns;
 use super::instance::limits::GuestMeter;

@@ -31,6 +31,7 @@ mod allowed_host;
 mod builder;
 mod cache_owners;
 mod call;
+mod cpu;
 mod error;
 pub(crate) mod former_rights;
 mod guest;

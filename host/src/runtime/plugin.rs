@@ -33,7 +33,7 @@ use wasmtime::component::{Accessor, InstancePre, Linker};
 
 use super::call::Call;
 use super::call::ranking::Origin;
-use super::call::route::Route;
+use super::cpu::route::Route;
 use super::error::GuestError;
 use super::instance::Sandbox;
 use super::instance::pool::{Pool, Ticket};

@@ -2,7 +2,7 @@
 //!
 //! 1. `http_concurrency`, if it is a request.
 //! 2. The tenant's quota `calls`. The deadline begins with that permit, which is called a *turn*.
-//! 3. Load shedding. The [scheduler](super::scheduler) can also refuse the call later, until it runs.
+//! 3. Load shedding. The [scheduler](crate::runtime::cpu::scheduler) can also refuse the call later, until it runs.
 //! 4. `reserve_instances` and the budget of the process, in [`Loaded::reserve`]. A call skips them if it finds an instance.
 
 use std::sync::Arc;
@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use super::Call;
 use super::capacity::{Capacity, Slots};
-use super::compute_threads::at_home;
 use super::context::CallContext;
 use super::meter::Meters;
 use super::permits::{Permits, SharedLimits, free_capacity};
 use super::ranking::{CallProfile, Origin, Ranking, Shedding, earlier_limit};
 use super::refusal::{Overload, Refusal};
-use super::route::Route;
 use super::supervisor::Deadline;
 use crate::account::Account;
 use crate::account::turns::Turns;
 use crate::engine::budget::{Amount, BUDGET, ProcessBudget, Purpose};
 use crate::engine::{MemoryPool, PoolPermit};
+use crate::runtime::cpu::route::Route;
+use crate::runtime::cpu::threads::at_home;
 use crate::runtime::load::Loaded;
 use crate::runtime::load::code::GuestCode;
 use crate::runtime::{CallMeter, GuestError, GuestPolicy, GuestRun, metrics};
@@ -116,7 +116,7 @@ impl Loaded {
     /// The time limit of a new call and its setting, if that call would start too late.
     fn hopeless_limit(&self, ranking: &Ranking, route: Route) -> Option<(Duration, &'static str)> {
         let limit = earlier_limit(ranking.deadline, ranking.http_response).filter(|_| ranking.shedding != Shedding::Never);
-        limit.filter(|(limit, _)| self.placement.would_queue() && self.placement.queue.refuses(*limit, route))
+        limit.filter(|(limit, _)| self.placement.refuses(*limit, route))
     }
 
     async fn shed(&self, limit: Duration, overload: Overload) -> Refusal {

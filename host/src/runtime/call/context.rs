@@ -3,11 +3,11 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use super::compute_threads::Clock;
 use super::meter::Meters;
 use super::permits::{OccupiedTurn, Permits, SharedLimits};
 use crate::account::turns::{CHAIN, Turns};
 use crate::guest::Caller;
+use crate::runtime::cpu::threads::Clock;
 use crate::runtime::error::GuestError;
 use crate::util::weak_set::WeakSet;
 

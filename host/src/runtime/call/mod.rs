@@ -2,7 +2,7 @@
 //!
 //! 1. [`Loaded::admit`] waits until the call may begin. The deadline begins then. [`admission`] has the order of the limits.
 //! 2. [`Loaded::reserve`] waits until the process has the capacity for an instance. A call skips this if it finds an instance.
-//! 3. [`Loaded::run`] runs the guest within the tenant's quotas. The [`scheduler`] orders the calls that compute.
+//! 3. [`Loaded::run`] runs the guest within the tenant's quotas. The [scheduler](super::cpu::scheduler) orders the calls that compute.
 //!
 //! A [`Call`] owns all its [`Permits`]. Its caller can stop polling at any point, and others must not wait for these permits then. So
 //! the deadline and the removal of the tenant close a call from outside: by [`permits`] in a queue, and by [`supervisor`] later.
@@ -15,14 +15,14 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tracing::{Instrument as _, Span};
 
-use self::compute_threads::Run;
 use self::context::CallContext;
 use self::permits::Permits;
 use self::ranking::{Ranking, Shedding, earlier_limit};
 use self::refusal::Overload;
-use self::route::Route;
-use self::scheduler::Treatment;
 use self::supervisor::{Deadline, Returned, Supervisor};
+use super::cpu::route::Route;
+use super::cpu::scheduler::Treatment;
+use super::cpu::threads::Run;
 use super::load::Loaded;
 use super::{GuestError, metrics};
 use crate::account::Account;
@@ -31,18 +31,14 @@ use crate::spans;
 mod admission;
 pub mod call_macro;
 pub(super) mod capacity;
-pub(super) mod compute_threads;
 pub(super) mod context;
 pub(super) mod meter;
 mod permits;
 pub(super) mod ranking;
 pub(super) mod refusal;
 pub(super) mod relay;
-pub(super) mod route;
-pub(super) mod scheduler;
 #[cfg(test)]
 mod simulation;
-mod starvation;
 pub(super) mod supervisor;
 
 /// The most hosts that the log names for a missed deadline.
@@ -101,7 +97,7 @@ impl Loaded {
             route: call.route,
             is_awaited,
             may_hold_locks: holds_locks,
-            refusal: overload.map(|overload| (overload, Err as fn(_) -> _)),
+            refusal: overload.map(Overload::in_scheduler),
         };
         let running = RunningCall { work, call, account: Arc::clone(self.account()) }.instrument(span);
         let run = Run::new(Box::pin(running), treatment, Arc::clone(&self.placement), self.tenant.runtime.ending_guests.clone());

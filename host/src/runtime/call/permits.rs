@@ -9,7 +9,6 @@ use tokio_util::task::AbortOnDropHandle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::capacity::{Capacity, Slots};
-use super::compute_threads::at_home;
 use super::context::CallContext;
 use super::ranking::{Origin, Ranking, RequestLimits};
 use super::refusal::{Reason, Refusal};
@@ -19,6 +18,7 @@ use crate::account::turns::{Permit, Rank, Turns};
 use crate::clock::after;
 use crate::engine::PoolPermit;
 use crate::engine::budget::{Amount, ProcessBudget, Purpose};
+use crate::runtime::cpu::threads::at_home;
 use crate::runtime::tenant::held::Held;
 
 /// The limits that the calls of a guest share with others. The simulation has them without a component.

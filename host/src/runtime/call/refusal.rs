@@ -9,6 +9,7 @@ use super::supervisor::Deadline;
 use crate::account::Account;
 use crate::error::{NoRoom, SpentQuota, TenantClosed};
 use crate::runtime::GuestError;
+use crate::runtime::cpu::scheduler::Refuse;
 use crate::telemetry::long_wait::MentionedNames;
 use crate::telemetry::recorders::to_recorders;
 
@@ -85,6 +86,11 @@ pub(crate) struct Overload {
 }
 
 impl Overload {
+    /// The refusal of a call that has waited for a thread.
+    pub(super) fn in_scheduler<R: 'static>(self) -> Refuse<Result<R, GuestError>> {
+        Box::new(move |account, guest| Err(self.refuse(account, guest).error))
+    }
+
     /// Reports the refusal, in the admission or in the scheduler's queue. A guest of an embedder's own linker has no account.
     pub(super) fn refuse(self, account: Option<&Account>, guest: &str) -> Refusal {
         let error = GuestError::Overloaded { guest: guest.to_owned(), setting: self.setting };

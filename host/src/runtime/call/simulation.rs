@@ -1,5 +1,5 @@
 //! Simulates the limits together: the real ranking, permits, turns, slots and budget, on a paused clock. Guests only sleep, take their
-//! tenant's lock and call each other. The [scheduler](super::scheduler) has a simulation of its own.
+//! tenant's lock and call each other. The [scheduler](crate::runtime::cpu::scheduler) has a simulation of its own.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 

@@ -15,10 +15,11 @@ use tokio::runtime::Handle;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::compute_threads::{Run, at_home};
+use super::context::CallContext;
 use crate::account::{Account, Holding};
 use crate::clock::after;
 use crate::runtime::GuestError;
+use crate::runtime::cpu::threads::{Run, at_home};
 use crate::util::lock;
 
 /// How long a call waits for a guest that still computes, for its meters or for a removal. The guest ends at its next epoch.
@@ -65,7 +66,7 @@ impl Supervisor<'_> {
     /// Waits until guest code ends, or has to end.
     pub(crate) async fn watch<R: Send + 'static>(self, mut run: Run<Result<Returned<R>, GuestError>>) -> Result<R, GuestError> {
         // Most short calls never wait, so nobody else needs to reach them.
-        if let Some(end) = poll_immediate(&mut run).await {
+        if let Some(end) = poll_immediate(poll_fn(|cx| poll_run(&mut run, cx))).await {
             return end.map(|returned| returned.value);
         }
         let (alarm, timer) = self.deadline.map(|it| at_home(|| ((it, Handle::current()), sleep_until(it.at)))).unzip();
@@ -82,7 +83,7 @@ impl Supervisor<'_> {
             if !std::mem::take(&mut was_polled)
                 && let mut run = lock(&shared.run)
                 && (self.check_deadline().is_ok() || run.has_result())
-                && let Poll::Ready(end) = Pin::new(&mut *run).poll(cx)
+                && let Poll::Ready(end) = poll_run(&mut run, cx)
             {
                 return Poll::Ready(Ok(end));
             }
@@ -112,6 +113,14 @@ impl Supervisor<'_> {
     fn check_tenant(&self) -> Result<(), GuestError> {
         self.account.map_or(Ok(()), Account::check_open).map_err(|why| GuestError::closed(self.guest, why))
     }
+}
+
+fn poll_run<T: Send + 'static>(run: &mut Run<T>, cx: &mut Context<'_>) -> Poll<T> {
+    // Wasmtime cannot run a guest inside the event loop of another, and a chain of guests would share one stack.
+    if CallContext::is_running_here() {
+        run.move_to_own_task();
+    }
+    Pin::new(run).poll(cx)
 }
 
 /// A run that its caller, its timer and its tenant can all reach.
@@ -165,8 +174,8 @@ mod tests {
     use super::*;
     use crate::account::TenantQuotas;
     use crate::error::TenantClosed;
-    use crate::runtime::call::compute_threads::Clock;
-    use crate::runtime::call::scheduler::Treatment;
+    use crate::runtime::cpu::scheduler::Treatment;
+    use crate::runtime::cpu::threads::Clock;
 
     /// Shuts down while a call is in its last poll on the threads. This never waits in tokio, so a paused clock stands still.
     async fn shut_down_in_last_poll(was_open: bool) -> Result<&'static str, GuestError> {

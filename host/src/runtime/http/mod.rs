@@ -45,7 +45,7 @@ use wasmtime_wasi_http::{WasiBody, p2, p3};
 use super::call::Call;
 use super::call::ranking::{Origin, RequestLimits};
 use super::call::refusal::{Reason, Refusal};
-use super::call::route::Route;
+use super::cpu::route::Route;
 use super::error::GuestError;
 use super::instance::pool::Pool;
 use super::instance::state::Host;

@@ -13,8 +13,8 @@ use wasmtime::{
 use super::state::Host;
 use crate::engine::EpochTicker;
 use crate::guest::observer::Observer;
-use crate::runtime::call::compute_threads::note_yield;
 use crate::runtime::call::relay::Relay;
+use crate::runtime::cpu::threads::note_yield;
 
 /// The size of a heap after its first object.
 const PAGE: u32 = 64 << 10;

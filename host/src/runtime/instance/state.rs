@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::guest::observer::{ObservedCode, Observers};
 use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits, Directory};
 use crate::runtime::Tenant;
-use crate::runtime::call::scheduler::HOLDS_LOCKS;
+use crate::runtime::cpu::scheduler::HOLDS_LOCKS;
 use crate::runtime::error::{GuestError, MemoryRefusal};
 use crate::runtime::load::code::GuestCode;
 use crate::runtime::policy::GuestPolicy;

@@ -18,7 +18,7 @@ use crate::error::{Error, Invalid};
 use crate::runtime::call::Call;
 use crate::runtime::call::context::CallContext;
 use crate::runtime::call::ranking::Origin;
-use crate::runtime::call::route::Route;
+use crate::runtime::cpu::route::Route;
 use crate::runtime::error::GuestError;
 use crate::runtime::instance::Sandbox;
 use crate::runtime::instance::pool::Changes;

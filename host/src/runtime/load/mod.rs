@@ -7,7 +7,7 @@ use std::time::Duration;
 use tracing::Span;
 
 use self::code::Code;
-use super::call::compute_threads::Placement;
+use super::cpu::threads::Placement;
 use super::{GuestError, GuestRun, Tenant};
 use crate::account::Account;
 use crate::error::TenantClosed;

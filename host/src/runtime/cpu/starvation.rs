@@ -1,4 +1,4 @@
-//! Notices that the [threads for guests](super::compute_threads) starve for their low priority.
+//! Notices that the [threads for guests](super::threads) starve for their low priority.
 //!
 //! Short calls never leave their callers' threads, so a flood of them can be the cause. Their time then counts for their tenant, which
 //! moves to the threads for guests and has an equal share there. Any other cause gets a warning.
@@ -13,6 +13,9 @@ use crate::account::machine_cores;
 use crate::system::priority;
 use crate::system::processor::{process_time, thread_time, thread_wait};
 use crate::util::lock;
+
+/// Filters of the log name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "bellwether::runtime::call::starvation";
 
 /// How often a thread reads its clocks. That takes some 20 µs.
 const SAMPLING: Duration = Duration::from_millis(100);
@@ -114,6 +117,7 @@ pub(super) fn note_turn(tenant: u64) {
     if lock(&WARNINGS).is_due(now.at) {
         let others = if cause == Cause::ThisProcess { "other threads of this process" } else { "other processes" };
         tracing::warn!(
+            target: LOG_TARGET,
             "guests that compute get under a quarter of the CPU time that they need, because {others} are busy and come first: \
              give them the normal priority with `--guest-priority normal` or `set_guest_priority`"
         );

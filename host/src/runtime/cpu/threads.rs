@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
-use super::context::CallContext;
+use super::route::Route;
 use super::scheduler::{self, GuestQueue, HOLDS_LOCKS, Treatment};
 use super::starvation;
 use crate::account::{Account, machine_cores, short_pauses};
@@ -32,6 +32,9 @@ use crate::store::home::GUEST_THREADS;
 use crate::system::priority;
 use crate::system::processor::thread_time;
 use crate::util::lock;
+
+/// Filters of the log name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "bellwether::runtime::call::compute_threads";
 
 /// How long a guest can compute on its caller's thread at a stretch. Somewhat less than an epoch, after which it yields.
 const BURST: Duration = Duration::from_millis(4);
@@ -67,7 +70,7 @@ fn start_threads() -> Option<Runtime> {
     // Guests that compute yield only at their epochs. By default, timers and sockets would wait for 61 of them.
     threads.thread_name("bellwether-guest").enable_all().event_interval(2).on_thread_start(|| {
         if let Err(why) = priority::lower_for_thread() {
-            tracing::debug!("guests that compute can delay other threads: {why}");
+            tracing::debug!(target: LOG_TARGET, "guests that compute can delay other threads: {why}");
         }
         short_pauses::allow_on_this_thread();
     });
@@ -77,7 +80,7 @@ fn start_threads() -> Option<Runtime> {
         useless.shutdown_background();
     }
     if built.is_none() {
-        tracing::warn!("guests that compute have no threads of their own: raise `ulimit -u` and `ulimit -n`");
+        tracing::warn!(target: LOG_TARGET, "guests that compute have no threads of their own: raise `ulimit -u` and `ulimit -n`");
     }
     built
 }
@@ -127,7 +130,7 @@ pub(crate) struct Placement {
     period: Mutex<Option<Period>>,
     /// The runs on their callers' tasks whose last poll took a whole epoch. In a burst, all runs begin before the first one moves.
     about_to_move: AtomicUsize,
-    pub(super) queue: GuestQueue,
+    queue: GuestQueue,
 }
 
 #[derive(Debug)]
@@ -170,8 +173,13 @@ impl Placement {
         self.about_to_move.load(Relaxed) >= MOVES_AT_ONCE * machine_cores()
     }
 
+    /// Whether a new call with this time limit would start too late.
+    pub(crate) fn refuses(&self, limit: Duration, route: Route) -> bool {
+        self.would_queue() && self.queue.refuses(limit, route)
+    }
+
     /// Whether the next run would have to wait with those on the threads.
-    pub(super) fn would_queue(&self) -> bool {
+    fn would_queue(&self) -> bool {
         let has_many_moves = || lock(&self.period).as_ref().is_some_and(|period| !period.has_few_moves(Instant::now()));
         self.queue.was_used() && (self.is_in_burst() || self.queue.owes_pause().is_some() || has_many_moves())
     }
@@ -254,6 +262,14 @@ impl<T: Send + 'static> Run<T> {
         Self { state, computed, treatment, is_about_to_move: false, pause: None, placement, ending }
     }
 
+    /// Gives a run that is on its caller's task a task of its own, on the runtime of the outermost caller.
+    pub(crate) fn move_to_own_task(&mut self) {
+        let Some(home) = home().filter(|_| matches!(self.state, RunState::Here(_))) else { return };
+        let stand_in = Self::in_state(RunState::Nowhere, Treatment::default(), Arc::clone(&self.placement), self.ending.clone());
+        let apart = std::mem::replace(self, stand_in);
+        self.state = RunState::on_task(&home, Box::pin(apart));
+    }
+
     fn move_to_threads(&mut self) {
         let Some(threads) = threads() else { return };
         self.set_about_to_move(false);
@@ -316,16 +332,6 @@ impl<T: Send + 'static> Future for Run<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         let this = &mut *self;
-        // Wasmtime cannot run a guest inside the event loop of another, and a chain of guests would share one stack.
-        if matches!(this.state, RunState::Here(_))
-            && CallContext::is_running_here()
-            && let Some(home) = home()
-        {
-            let stand_in =
-                Self::in_state(RunState::Nowhere, Treatment::default(), Arc::clone(&this.placement), this.ending.clone());
-            let apart = std::mem::replace(this, stand_in);
-            this.state = RunState::on_task(&home, Box::pin(apart));
-        }
         if matches!(this.state, RunState::Here(_))
             && let Poll::Ready(end) = this.poll_here(cx)
         {

@@ -1,4 +1,4 @@
-//! Gives the calls on the [threads for guests](super::compute_threads) their turns, as the [`rules`] decide.
+//! Gives the calls on the [threads for guests](super::threads) their turns, as the [`rules`] decide.
 //!
 //! A guest wakes the scheduler, and the scheduler wakes the guest's task when its turn has come. So calls wait here, and not in tokio's
 //! queues. Each call has its own task, so no turn depends on a caller.
@@ -14,12 +14,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 
 use self::rules::{Answer, CallId, GuestId, Rules, Terms, Time, Turn};
-use super::compute_threads::{Clock, note_resumed};
-use super::refusal::Overload;
 use super::route::Route;
 use super::starvation;
+use super::threads::{Clock, note_resumed};
 use crate::account::Account;
-use crate::runtime::GuestError;
 use crate::util::lock;
 
 mod rules;
@@ -99,11 +97,11 @@ pub(crate) struct Treatment<T> {
     /// Its first turn shows whether it does.
     pub(crate) may_hold_locks: bool,
     /// Without this, it is never refused.
-    pub(crate) refusal: Option<(Overload, Failed<T>)>,
+    pub(crate) refusal: Option<Refuse<T>>,
 }
 
-/// Makes the result of a call that is refused.
-type Failed<T> = fn(GuestError) -> T;
+/// Reports a refusal for a tenant and a guest, and makes the result of the call.
+pub(crate) type Refuse<T> = Box<dyn FnOnce(Option<&Account>, &str) -> T + Send>;
 
 impl<T> Default for Treatment<T> {
     fn default() -> Self {
@@ -125,11 +123,6 @@ impl GuestQueue {
         limit < DISTANT && self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, route.0, now)))
     }
 
-    /// Reports the refusal of a call that has waited, and returns the error.
-    fn refusal(&self, overload: Overload) -> GuestError {
-        overload.refuse(self.account.as_deref(), &self.name).error
-    }
-
     /// Its tenant, if that has used more than its cores.
     pub(super) fn owes_pause(&self) -> Option<&Arc<Account>> {
         self.account.as_ref().filter(|account| account.must_pause())
@@ -137,7 +130,7 @@ impl GuestQueue {
 
     /// Polls `work` in its turns.
     pub(super) async fn run<T>(&self, mut work: BoxFuture<'static, T>, treatment: Treatment<T>) -> T {
-        let Treatment { deadline, route, is_awaited, may_hold_locks, refusal } = treatment;
+        let Treatment { deadline, route, is_awaited, may_hold_locks, mut refusal } = treatment;
         let limit = deadline.map(|at| at.duration_since(tokio::time::Instant::now())).filter(|limit| *limit < DISTANT);
         let terms = Terms { limit, route: route.0, is_refusable: refusal.is_some(), is_urgent: is_awaited || may_hold_locks };
         let (guest, cores) = (self.id(), self.cores());
@@ -145,8 +138,8 @@ impl GuestQueue {
         let waker = Waker::from(Arc::new(CallWaker(place.id)));
         let mut holds_locks = false;
         loop {
-            if let (Answer::Refused, Some((overload, failed))) = (place.turn(self).await, refusal) {
-                return failed(self.refusal(overload));
+            if let (Answer::Refused, Some(refuse)) = (place.turn(self).await, refusal.take()) {
+                return refuse(self.account.as_deref(), &self.name);
             }
             note_resumed(Some(Instant::now()));
             let clock = Clock::of_thread();
