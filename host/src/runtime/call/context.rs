@@ -7,7 +7,7 @@ use super::meter::Meters;
 use super::permits::{OccupiedTurn, Permits, SharedLimits};
 use crate::account::turns::{CHAIN, Turns};
 use crate::guest::Caller;
-use crate::runtime::cpu::threads::Clock;
+use crate::runtime::cpu::time_slice::Clock;
 use crate::runtime::error::GuestError;
 use crate::util::weak_set::WeakSet;
 

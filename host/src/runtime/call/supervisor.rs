@@ -175,7 +175,7 @@ mod tests {
     use crate::account::TenantQuotas;
     use crate::error::TenantClosed;
     use crate::runtime::cpu::scheduler::Treatment;
-    use crate::runtime::cpu::threads::Clock;
+    use crate::runtime::cpu::time_slice::Clock;
 
     /// Shuts down while a call is in its last poll on the threads. This never waits in tokio, so a paused clock stands still.
     async fn shut_down_in_last_poll(was_open: bool) -> Result<&'static str, GuestError> {

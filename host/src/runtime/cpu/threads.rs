@@ -7,7 +7,6 @@
 //! A guest also moves when its tenant has used more than its cores. So the [`scheduler`] knows all calls that wait for a CPU.
 //! So does a guest whose short calls let another tenant [starve](super::starvation).
 
-use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -24,13 +23,13 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
 use super::route::Route;
-use super::scheduler::{self, GuestQueue, HOLDS_LOCKS, Treatment};
+use super::scheduler::{self, GuestQueue, Treatment};
 use super::starvation;
+use super::time_slice::{Clock, SHORT, TimeSlice};
 use crate::account::{Account, machine_cores, short_pauses};
 use crate::engine::check_for_thread;
 use crate::store::home::GUEST_THREADS;
 use crate::system::priority;
-use crate::system::processor::thread_time;
 use crate::util::lock;
 
 /// Filters of the log name this target, so it does not follow the path of the module.
@@ -42,9 +41,8 @@ const BURST: Duration = Duration::from_millis(4);
 /// The part of a second that it can compute there all the time: one in this many.
 const SHARE: u32 = 20;
 
-/// Stretches up to this length delay others as little as those of any task. So they count for a part only: a guest that makes many calls
-/// computes a little for each, and would wait behind guests that compute all the time.
-const SHORT: Duration = Duration::from_micros(500);
+/// A [`SHORT`] slice counts for one part in this many. A guest that makes many calls to the host computes a little for each, and would
+/// otherwise wait behind guests that compute all the time.
 const PART_OF_SHORT: u32 = 8;
 
 /// The threads, which all runtimes of the process share. `None` while the system has none left: guests stay where they are.
@@ -83,28 +81,6 @@ fn start_threads() -> Option<Runtime> {
         tracing::warn!(target: LOG_TARGET, "guests that compute have no threads of their own: raise `ulimit -u` and `ulimit -n`");
     }
     built
-}
-
-thread_local! {
-    /// When the poll of a guest began.
-    static RESUMED: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// Whether that poll has ended because its epoch did.
-    static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
-}
-
-pub(super) fn note_resumed(at: Option<Instant>) {
-    RESUMED.set(at);
-    HAS_YIELDED.set(false);
-    HOLDS_LOCKS.set(None);
-}
-
-pub(crate) fn note_yield() {
-    HAS_YIELDED.set(true);
-}
-
-/// Whether the guest on this thread has only just been resumed. An epoch that has passed while it waited is no reason to yield.
-pub(crate) fn has_just_resumed() -> bool {
-    RESUMED.get().is_some_and(|resumed| resumed.elapsed() < SHORT)
 }
 
 tokio::task_local! {
@@ -297,13 +273,13 @@ impl<T: Send + 'static> Run<T> {
             self.pause = None;
         }
         let clock = self.computed.clock();
-        note_resumed(if let Clock::Wall(began) = clock { Some(began) } else { None });
+        let began = if let Clock::Wall(began) = clock { Some(began) } else { None };
         let counted = starvation::is_counting().then(Clock::of_thread);
-        let polled = run.as_mut().poll(cx);
+        let (polled, slice) = TimeSlice::record(began, || run.as_mut().poll(cx));
         let is_ahead = counted.is_some_and(|clock| self.placement.is_ahead(clock.elapsed()));
         if polled.is_pending() {
-            (self.treatment.refusal, self.treatment.may_hold_locks) = (None, HOLDS_LOCKS.get() != Some(false));
-            self.set_about_to_move(HAS_YIELDED.get() && clock.elapsed() > BURST);
+            (self.treatment.refusal, self.treatment.may_hold_locks) = (None, slice.holds_locks != Some(false));
+            self.set_about_to_move(slice.has_yielded && clock.elapsed() > BURST);
             if self.computed.end_poll(clock) || is_ahead {
                 self.placement.record();
                 self.move_to_threads();
@@ -401,27 +377,6 @@ struct Computed {
     /// Whether the processor's time is measured. That takes longer, so it begins when the guest seems to compute too much. On a busy machine it
     /// may only have waited for a processor.
     is_exact: bool,
-}
-
-/// Measures a poll.
-#[derive(Clone, Copy)]
-pub(crate) enum Clock {
-    Wall(Instant),
-    Thread(Duration),
-}
-
-impl Clock {
-    /// Measures the processor's time, where the system tells it.
-    pub(crate) fn of_thread() -> Self {
-        thread_time().map_or_else(|| Self::Wall(Instant::now()), Self::Thread)
-    }
-
-    pub(crate) fn elapsed(self) -> Duration {
-        match self {
-            Self::Wall(began) => began.elapsed(),
-            Self::Thread(began) => thread_time().unwrap_or(began).saturating_sub(began),
-        }
-    }
 }
 
 impl Computed {

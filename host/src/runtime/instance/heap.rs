@@ -14,7 +14,7 @@ use super::state::Host;
 use crate::engine::EpochTicker;
 use crate::guest::observer::Observer;
 use crate::runtime::call::relay::Relay;
-use crate::runtime::cpu::threads::note_yield;
+use crate::runtime::cpu::time_slice;
 
 /// The size of a heap after its first object.
 const PAGE: u32 = 64 << 10;
@@ -69,7 +69,7 @@ pub(crate) async fn keeping_turns<F: Future + ?Sized>(
             }
         };
         if has_yielded {
-            note_yield();
+            time_slice::note_yield();
         }
         if let Some(observer) = observer {
             observer.suspended(has_yielded);

@@ -11,7 +11,7 @@ use crate::account::{Account, MemoryShare};
 use crate::engine::{Footprint, INSTANCES, MEMORIES};
 use crate::guest::{CallLimits, PolicySource as _};
 use crate::runtime::call::meter::Meters;
-use crate::runtime::cpu::threads::{has_just_resumed, note_yield};
+use crate::runtime::cpu::time_slice;
 use crate::runtime::error::MemoryRefusal;
 use crate::runtime::former_rights::GuestLimits;
 use crate::runtime::tenant::LivePolicy;
@@ -251,10 +251,10 @@ impl ResourceLimiter for GuestMeter {
 
 /// What a guest does at the end of an epoch.
 pub(super) fn next_epoch() -> UpdateDeadline {
-    if has_just_resumed() {
+    if time_slice::has_just_begun() {
         return UpdateDeadline::Continue(1);
     }
-    note_yield();
+    time_slice::note_yield();
     UpdateDeadline::Yield(1)
 }
 

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::guest::observer::{ObservedCode, Observers};
 use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits, Directory};
 use crate::runtime::Tenant;
-use crate::runtime::cpu::scheduler::HOLDS_LOCKS;
+use crate::runtime::cpu::time_slice;
 use crate::runtime::error::{GuestError, MemoryRefusal};
 use crate::runtime::load::code::GuestCode;
 use crate::runtime::policy::GuestPolicy;
@@ -219,7 +219,7 @@ fn end_epoch(mut store: StoreContextMut<'_, Host>) -> UpdateDeadline {
     if let Some(observer) = &GuestState::of(store.data()).bellwether.observer {
         observer.epoch(store.as_context());
     }
-    HOLDS_LOCKS.set(Some(store.data_mut().bellwether().holds_locks()));
+    time_slice::note_locks(store.data_mut().bellwether().holds_locks());
     next_epoch()
 }
 

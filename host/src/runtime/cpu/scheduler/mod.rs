@@ -3,7 +3,6 @@
 //! A guest wakes the scheduler, and the scheduler wakes the guest's task when its turn has come. So calls wait here, and not in tokio's
 //! queues. Each call has its own task, so no turn depends on a caller.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -16,7 +15,7 @@ use futures_util::future::BoxFuture;
 use self::rules::{Answer, CallId, GuestId, Rules, Terms, Time, Turn};
 use super::route::Route;
 use super::starvation;
-use super::threads::{Clock, note_resumed};
+use super::time_slice::{Clock, TimeSlice};
 use crate::account::Account;
 use crate::util::lock;
 
@@ -72,11 +71,6 @@ pub(super) fn start(threads: usize) -> std::io::Result<()> {
         refused.into_iter().for_each(Waker::wake);
     };
     std::thread::Builder::new().name("bellwether-scheduler".to_owned()).spawn(tick).map(drop)
-}
-
-thread_local! {
-    /// Whether the guest on this thread had a lock or a claim when its epoch ended. `None` if no epoch has ended in this poll.
-    pub(crate) static HOLDS_LOCKS: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
 /// The place of one guest in the scheduler. A guest that never computes is unknown there.
@@ -141,10 +135,10 @@ impl GuestQueue {
             if let (Answer::Refused, Some(refuse)) = (place.turn(self).await, refusal.take()) {
                 return refuse(self.account.as_deref(), &self.name);
             }
-            note_resumed(Some(Instant::now()));
             let clock = Clock::of_thread();
-            let polled = work.as_mut().poll(&mut Context::from_waker(&waker));
-            holds_locks = HOLDS_LOCKS.get().unwrap_or(holds_locks);
+            let (polled, slice) =
+                TimeSlice::record(Some(Instant::now()), || work.as_mut().poll(&mut Context::from_waker(&waker)));
+            holds_locks = slice.holds_locks.unwrap_or(holds_locks);
             let turn = Turn { used: clock.elapsed(), is_urgent: is_awaited || holds_locks, cores: self.cores() };
             update(|it, now| it.rules.end_turn(place.id, turn, now));
             starvation::note_turn(guest.tenant);
