@@ -41,6 +41,7 @@ mod instance;
 mod key_report;
 mod limiter;
 mod load;
+mod loaded;
 pub mod metrics;
 mod plugin;
 mod policy;

@@ -22,8 +22,7 @@ use crate::engine::budget::{Amount, BUDGET, ProcessBudget, Purpose};
 use crate::engine::{MemoryPool, PoolPermit};
 use crate::runtime::cpu::route::Route;
 use crate::runtime::cpu::threads::at_home;
-use crate::runtime::load::Loaded;
-use crate::runtime::load::code::GuestCode;
+use crate::runtime::loaded::{GuestCode, Loaded};
 use crate::runtime::{CallMeter, GuestError, GuestPolicy, GuestRun, metrics};
 
 /// The most calls around a call. It ends a recursion also in a tenant without quotas.

@@ -23,7 +23,7 @@ use self::supervisor::{Deadline, Returned, Supervisor};
 use super::cpu::route::Route;
 use super::cpu::scheduler::Treatment;
 use super::cpu::threads::Run;
-use super::load::Loaded;
+use super::loaded::Loaded;
 use super::{GuestError, metrics};
 use crate::account::Account;
 use crate::spans;

@@ -19,8 +19,8 @@ use crate::runtime::error::GuestError;
 use crate::runtime::instance::Sandbox;
 use crate::runtime::instance::pool::{Ticket, log_end};
 use crate::runtime::instance::state::{GuestState, Host};
-use crate::runtime::load::Loaded;
 use crate::runtime::load::code::Build;
+use crate::runtime::loaded::Loaded;
 
 /// Gets the beginning of a response.
 pub(super) type Head = oneshot::Sender<wasmtime::Result<Response<WasiBody>>>;

@@ -17,7 +17,7 @@ use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits,
 use crate::runtime::Tenant;
 use crate::runtime::cpu::time_slice;
 use crate::runtime::error::{GuestError, MemoryRefusal};
-use crate::runtime::load::code::GuestCode;
+use crate::runtime::loaded::GuestCode;
 use crate::runtime::policy::GuestPolicy;
 use crate::runtime::run::{GuestRun, Input};
 use crate::runtime::wasi::network::{Lookups, NetworkAccess};

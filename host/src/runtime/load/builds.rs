@@ -8,7 +8,6 @@ use futures_util::future::BoxFuture;
 use wasmtime::Store;
 use wasmtime::component::Linker;
 
-use super::Loaded;
 use super::code::Build;
 use super::linker::PlatformLinkers;
 use super::source::Wasm;
@@ -23,6 +22,7 @@ use crate::runtime::error::GuestError;
 use crate::runtime::instance::Sandbox;
 use crate::runtime::instance::pool::Changes;
 use crate::runtime::instance::state::Host;
+use crate::runtime::loaded::Loaded;
 use crate::runtime::run::GuestRun;
 use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
 

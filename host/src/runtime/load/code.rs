@@ -9,10 +9,9 @@ use super::pooled_code::{GuestPools, PerPool, PoolSizes, PooledBuild};
 use super::source::Wasm;
 use super::unknown_imports::UnknownImports;
 use crate::component_info::{ComponentDigest, ComponentInfo};
-use crate::engine::{
-    CodeCache, CompileLimits, CompiledComponent, EpochTicker, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within,
-};
+use crate::engine::{CodeCache, CompileLimits, EpochTicker, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within};
 use crate::error::{Error, Invalid};
+use crate::runtime::loaded::GuestCode;
 
 /// The engine of guests, and the imports that they can use.
 pub(crate) struct Code {
@@ -23,14 +22,6 @@ pub(crate) struct Code {
     shared: SharedCode<GuestCode>,
     pub(crate) ticker: Arc<EpochTicker>,
     pub(crate) pools: Option<Arc<GuestPools>>,
-}
-
-/// What all loads of the same bytes share, and their instances.
-pub(crate) struct GuestCode {
-    pub(crate) component: CompiledComponent,
-    pub(crate) has_platform_resources: bool,
-    pub(crate) is_interpreted: bool,
-    pub(crate) digest: ComponentDigest,
 }
 
 /// A component that was found to have the exports `E`.

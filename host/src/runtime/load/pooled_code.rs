@@ -15,12 +15,13 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use wasmtime::component::Linker;
 
 use super::builds::Exports;
-use super::code::{Build, GuestCode};
+use super::code::Build;
 use super::linker::{Linkers, PlatformLinkers};
 use super::pool_overflow::{OVERFLOWS, PoolOverflow};
 use super::unknown_imports::UnknownImports;
 use crate::engine::{EpochTicker, KEPT_FOR_INTERPRETER, MAX_INTERPRETER_PLACES, MemoryPool, PoolPermit, SharedCode, Target};
 use crate::runtime::instance::state::Host;
+use crate::runtime::loaded::GuestCode;
 use crate::util::lock;
 
 /// A build is copied when it starts this often within a period.

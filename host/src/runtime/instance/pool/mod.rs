@@ -10,7 +10,7 @@ pub(crate) use self::wear::{Room, Wear};
 use super::Sandbox;
 use crate::engine::Revision;
 use crate::engine::budget::BUDGET;
-use crate::runtime::load::Loaded;
+use crate::runtime::loaded::Loaded;
 
 mod changes;
 mod waiting;
