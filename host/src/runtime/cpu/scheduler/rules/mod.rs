@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::orders::{Order, Place};
 use self::queue::Queue;
 use self::shares::{Share, Shares, Standing};
 
 mod estimates;
+mod orders;
 mod queue;
 mod shares;
 #[cfg(test)]
@@ -36,8 +38,12 @@ pub(super) struct GuestId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CallId {
     guest: GuestId,
-    number: u64,
+    number: Arrival,
 }
+
+/// The number of a call. A later call has a higher one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Arrival(u64);
 
 /// What is known of a call when it arrives.
 #[derive(Debug, Clone, Copy, Default)]
@@ -81,9 +87,9 @@ struct Call {
     queued: Duration,
     idle: Duration,
     /// Its place in the rotation. `None` puts it at the end.
-    place: Option<u64>,
+    place: Option<Place>,
     /// The order that gave it its last turn, and that order's weight.
-    chosen_by: Option<(usize, f64)>,
+    chosen_by: Option<(Order, f64)>,
     /// The line has begun to serve it, and stays with it until it waits or ends.
     is_begun: bool,
 }
@@ -117,12 +123,12 @@ struct Tenant {
     served: Duration,
     /// Its last turn hardly used the CPU, so it needs more threads than cores.
     blocks: bool,
-    /// The time that each has had, and its calls.
+    /// The time that each guest has had, and its calls.
     guests: BTreeMap<GuestId, (Duration, Box<Queue>)>,
     shares: Shares,
     /// The calls that have a turn, or pause before it.
     active: BTreeSet<CallId>,
-    /// Those whose pause is over.
+    /// The calls whose pause is over.
     resumed: BTreeSet<CallId>,
 }
 
@@ -181,7 +187,7 @@ impl Rules {
         tenant.cores = cores.unwrap_or(f64::MAX).min(count(self.threads));
         tenant.guests.entry(guest).or_default();
         self.arrivals += 1;
-        let id = CallId { guest, number: self.arrivals };
+        let id = CallId { guest, number: Arrival(self.arrivals) };
         self.enqueue(id, Call { terms, arrived: now, ..Call::default() }, now);
         id
     }

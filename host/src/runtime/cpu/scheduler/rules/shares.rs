@@ -14,13 +14,13 @@ const LEAD: Duration = Duration::from_secs(1);
 /// The state of a tenant's or a guest's calls. In a crowd, it counts before the time that each has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Standing {
-    /// Its next call in rotation needs one slice, which delays nobody.
+    /// The next call in rotation needs one slice, which delays nobody.
     Cheap,
-    /// It has calls that rotate or are urgent, and keeps its equal share for them.
+    /// Some calls rotate or are urgent, and the tenant or guest keeps its equal share for them.
     Safe,
-    /// Its line has begun a call, whose work would be lost with equal shares.
+    /// The line has begun a call. With equal shares that call would fail, and its work would be lost.
     Ending,
-    /// The next call of its line cannot wait much longer.
+    /// The next call of the line cannot wait much longer.
     Due,
     AtRisk,
     Late,
@@ -35,7 +35,7 @@ pub(super) struct Share {
 }
 
 impl Share {
-    /// That of each guest of a tenant with these cores. In a crowd, the first call of a line does not share.
+    /// The share of each guest of a tenant that has these cores. In a crowd, the first call of a line does not share.
     pub(super) fn of(cores: f64, threads: usize, tenants: &Shares, guests: &Shares) -> Self {
         let part = |process: f64, tenant: f64| cores.min(count(threads) / process) / tenant;
         let [process, tenant] = [tenants, guests].map(|it| if it.is_crowded { 1.0 } else { it.others + 1.0 });
@@ -46,9 +46,9 @@ impl Share {
 
 #[derive(Debug, Default)]
 pub(super) struct Shares {
-    /// The time that one with an equal share has had.
+    /// The time that a tenant or guest with an equal share has had.
     level: Duration,
-    /// With how many each competes.
+    /// With how many others each tenant or guest competes.
     others: f64,
     pub(super) is_crowded: bool,
 }
@@ -64,7 +64,7 @@ impl Shares {
         }
     }
 
-    /// One of them gets a turn. A quiet one has saved up one slice, which puts it before the busy ones.
+    /// A tenant or guest gets a turn. A quiet one has saved up one slice, which puts it before the busy ones.
     pub(super) fn begin(&mut self, served: &mut Duration) {
         self.level = self.level.max(served.saturating_sub(LEAD * self.is_crowded.into()));
         *served = (*served).max(self.level.saturating_sub(SLICE));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::super::{Answer, CallId, GuestId, Rules, Terms, Turn};
+use super::super::{Answer, Arrival, CallId, GuestId, Rules, Terms, Turn};
 
 pub(super) const THREADS: u32 = 2;
 const EPOCH: u32 = 5;
@@ -179,7 +179,7 @@ impl World {
         let (guest, limit) = (GuestId { tenant: job.tenant, number: job.guest }, job.deadline.map(ms));
         let id = if self.machine.is_round_robin {
             self.arrivals += 1;
-            *self.rotation.push_back_mut(CallId { guest, number: self.arrivals })
+            *self.rotation.push_back_mut(CallId { guest, number: Arrival(self.arrivals) })
         } else if limit.is_some_and(|limit| self.rules.refuses(guest, limit, job.route, ms(self.now))) {
             return self.end(job, End::RefusedAtOnce);
         } else {
