@@ -7,7 +7,7 @@ use tokio_util::task::TaskTracker;
 use wasmtime::{Engine, Store};
 
 use super::call::supervisor::{Deadline, Returned, Supervisor};
-use super::cpu::scheduler::Treatment;
+use super::cpu::scheduler::{TimeLimits, Treatment};
 use super::cpu::threads::{Placement, Run};
 use super::error::GuestError;
 use super::instance::heap::keeping_turns;
@@ -108,7 +108,8 @@ impl GuestLimiter {
                 }
             }
         };
-        let treatment = Treatment { deadline: deadline.map(|deadline| deadline.at), ..Treatment::default() };
+        let limits = TimeLimits { deadline: deadline.map(|deadline| deadline.at), response: None };
+        let treatment = Treatment { limits, ..Treatment::default() };
         let running = Run::new(Box::pin(work), treatment, Arc::clone(&self.placement), self.ending.clone());
         let supervisor = Supervisor { guest: name, deadline, account: None, is_measured: false };
         metrics::counted(supervisor.watch(running)).await

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bellwether::Runtime;
 use bellwether::guest::Grant;
-use bellwether::runtime::{CallLimits, GuestPolicy, GuestRun, HttpGuest, ResponseBody};
+use bellwether::runtime::{CallLimits, CallMeter, GuestPolicy, GuestRun, HttpGuest, ResponseBody, TenantQuotas};
 use bellwether_tests::Server;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -163,6 +163,29 @@ async fn http_response_that_has_begun_outlives_its_time_limit_among_guests_that_
     let response = send(&guest, "/big/3000000").await;
     tokio::time::sleep(LIMIT + Duration::from_secs(1)).await;
     assert_eq!(response.collect().await.unwrap().to_bytes().len(), 3_000_000);
+}
+
+#[tokio::test]
+async fn http_responses_that_have_begun_are_no_backlog_for_new_requests() {
+    const STEPS: u128 = 10_000_000;
+    const LIMIT: Duration = Duration::from_secs(8);
+    let runtime = runtime("memory:").await;
+    let sample = load(&runtime, "test-http").await;
+    let (_, usage) = CallMeter::default().measure(get(&sample, &format!("/export/{STEPS}"))).await;
+    let export = format!("/export/{}", STEPS * Duration::from_millis(400).as_nanos() / usage.processor_time.as_nanos());
+    let policy = limited(CallLimits::default().http_response(LIMIT)).tenant_quotas(TenantQuotas::default().cores(0.25));
+    let guest = load_under(&runtime, "test-http", policy).await;
+    // The scheduler learns the cost of an export. Twenty of them then need four times the limit.
+    assert_eq!(get(&guest, &export).await, ok("first last"));
+    let exports = join_all((0..20).map(|_| get(&guest, &export)));
+    let later = async {
+        tokio::time::sleep(LIMIT / 2).await;
+        send(&guest, &export).await.status()
+    };
+    tokio::select! {
+        ends = exports => panic!("{ends:?}"),
+        status = later => assert_eq!(status, 200),
+    }
 }
 
 #[tokio::test]

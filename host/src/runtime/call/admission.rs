@@ -13,7 +13,7 @@ use super::capacity::{Capacity, Slots};
 use super::context::CallContext;
 use super::meter::Meters;
 use super::permits::{Permits, SharedLimits, free_capacity};
-use super::ranking::{CallProfile, Origin, Ranking, Shedding, earlier_limit};
+use super::ranking::{CallProfile, Origin, Ranking, Shedding};
 use super::refusal::{Overload, Refusal};
 use super::supervisor::Deadline;
 use crate::account::Account;
@@ -21,6 +21,7 @@ use crate::account::turns::Turns;
 use crate::engine::budget::{Amount, BUDGET, ProcessBudget, Purpose};
 use crate::engine::{MemoryPool, PoolPermit};
 use crate::runtime::cpu::route::Route;
+use crate::runtime::cpu::scheduler::Limit;
 use crate::runtime::cpu::threads::at_home;
 use crate::runtime::loaded::{GuestCode, Loaded};
 use crate::runtime::{CallMeter, GuestError, GuestPolicy, GuestRun, metrics};
@@ -51,10 +52,10 @@ impl Loaded {
         if ranking.turn.is_some() {
             self.check_tenant(&ranking).map_err(|why| self.report(why, &ranking))?;
         }
-        if let Some((limit, setting)) = self.hopeless_limit(&ranking, route) {
+        if let Some((limit, time)) = self.hopeless_limit(&ranking, route) {
             drop(permits);
             // Boxed, so that calls that need not wait stay small.
-            return Err(Box::pin(self.shed(limit, Overload { setting, reporting: ranking.reporting })).await);
+            return Err(Box::pin(self.shed(time, Overload { limit, reporting: ranking.reporting })).await);
         }
         let limits = run.former_limits_over(&policy);
         let meters = match origin {
@@ -75,6 +76,7 @@ impl Loaded {
             deadline: ranking.deadline.map(Deadline::after),
             ranking,
             route,
+            attendance: None,
             reuse: policy.reuse,
             fits_pool: MemoryPool::allows(limits.memory, limits.table),
             directories: policy.grant.directories.len() as u64,
@@ -100,7 +102,7 @@ impl Loaded {
         capacity.map_err(|why| self.report(why, &call.ranking).error)
     }
 
-    /// The same for a start in advance, if there is plenty.
+    /// The capacity for a start in advance, if the process has plenty.
     pub(crate) fn reserve_warm(&self, call: &Call, code: &GuestCode) -> Option<Capacity> {
         free_capacity(self, Purpose::Warm { tenant: self.account().number }, need(call, Some(code)))
     }
@@ -112,16 +114,17 @@ impl Loaded {
         account.check_processor_time().map_err(|quota| Refusal::processor_time(&self.name, quota))
     }
 
-    /// The time limit of a new call and its setting, if that call would start too late.
-    fn hopeless_limit(&self, ranking: &Ranking, route: Route) -> Option<(Duration, &'static str)> {
-        let limit = earlier_limit(ranking.deadline, ranking.http_response).filter(|_| ranking.shedding != Shedding::Never);
-        limit.filter(|(limit, _)| self.placement.refuses(*limit, route))
+    /// The time limit that a new call would miss, and the time that the call has.
+    fn hopeless_limit(&self, ranking: &Ranking, route: Route) -> Option<(Limit, Duration)> {
+        let limits = ranking.time_limits();
+        let (_, time) = limits.in_order().next().filter(|_| ranking.shedding != Shedding::Never)?;
+        Some((self.placement.refuses(limits, route)?, time))
     }
 
-    async fn shed(&self, limit: Duration, overload: Overload) -> Refusal {
+    async fn shed(&self, time: Duration, overload: Overload) -> Refusal {
         let refusal = overload.refuse(Some(self.account()), &self.name);
         metrics::count_refused(&refusal.error);
-        at_home(|| tokio::time::sleep(REFUSING.min(limit / 10))).await;
+        at_home(|| tokio::time::sleep(REFUSING.min(time / 10))).await;
         refusal
     }
 

@@ -17,11 +17,11 @@ use tracing::{Instrument as _, Span};
 
 use self::context::CallContext;
 use self::permits::Permits;
-use self::ranking::{Ranking, Shedding, earlier_limit};
+use self::ranking::{Ranking, Shedding};
 use self::refusal::Overload;
 use self::supervisor::{Deadline, Returned, Supervisor};
 use super::cpu::route::Route;
-use super::cpu::scheduler::Treatment;
+use super::cpu::scheduler::{Attendance, TimeLimits, Treatment};
 use super::cpu::threads::Run;
 use super::loaded::Loaded;
 use super::{GuestError, metrics};
@@ -50,6 +50,8 @@ pub(crate) struct Call {
     deadline: Option<Deadline>,
     ranking: Ranking,
     route: Route,
+    /// The client, if the call is an HTTP request.
+    pub(super) attendance: Option<Arc<Attendance>>,
     pub(super) reuse: u32,
     pub(super) fits_pool: bool,
     /// Each takes a descriptor in each instance.
@@ -87,13 +89,15 @@ impl Loaded {
         self.drive(span.clone(), call, work).inspect(move |end| spans::record(&span, end))
     }
 
-    fn drive<R: Send + 'static>(&self, span: Span, call: Call, work: Work<R>) -> impl Future<Output = Result<R, GuestError>> {
+    fn drive<R: Send + 'static>(&self, span: Span, mut call: Call, work: Work<R>) -> impl Future<Output = Result<R, GuestError>> {
         let (deadline, is_measured) = (call.deadline, !call.context.meters.is_empty());
         let Ranking { is_awaited, holds_locks, shedding, http_response, reporting, .. } = call.ranking;
-        let limit = earlier_limit(deadline.map(|it| it.at), http_response.map(|limit| Deadline::after(limit).at));
-        let overload = limit.filter(|_| shedding == Shedding::UntilItRuns).map(|(_, setting)| Overload { setting, reporting });
+        let limits = TimeLimits { deadline: deadline.map(|it| it.at), response: http_response.map(|it| Deadline::after(it).at) };
+        let earlier = limits.in_order().next().filter(|_| shedding == Shedding::UntilItRuns);
+        let overload = earlier.map(|(limit, _)| Overload { limit, reporting });
         let treatment = Treatment {
-            deadline: limit.map(|(at, _)| at),
+            limits,
+            attendance: call.attendance.take(),
             route: call.route,
             is_awaited,
             may_hold_locks: holds_locks,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::refusal::Reporting;
 use crate::account::turns::{Rank, Turns};
+use crate::runtime::cpu::scheduler::TimeLimits;
 
 /// How long a turn is kept for a nested call that is not polled. A guest's imports are not polled while it computes or pauses.
 const COLLECTING: Duration = Duration::from_secs(1);
@@ -113,10 +114,10 @@ impl CallProfile<'_> {
     }
 }
 
-/// The time limit that counts for load shedding, and the name of its setting. The limits are durations or instants.
-pub(super) fn earlier_limit<T: Ord + Copy>(deadline: Option<T>, http_response: Option<T>) -> Option<(T, &'static str)> {
-    let limits = [deadline.map(|limit| (limit, "deadline")), http_response.map(|limit| (limit, "http_response"))];
-    limits.into_iter().flatten().min_by_key(|(limit, _)| *limit)
+impl Ranking {
+    pub(super) fn time_limits(&self) -> TimeLimits {
+        TimeLimits { deadline: self.deadline, response: self.http_response }
+    }
 }
 
 #[cfg(test)]
@@ -142,14 +143,5 @@ mod tests {
             let Ranking { request, turn, shedding, is_awaited, .. } = CallProfile { origin, depth, deadline: None }.rank();
             assert_eq!((request, turn, shedding, is_awaited), expected);
         }
-    }
-
-    #[test]
-    fn earlier_limit_counts_for_load_shedding() {
-        assert_eq!(earlier_limit(Some(1), Some(2)), Some((1, "deadline")));
-        assert_eq!(earlier_limit(Some(2), Some(2)), Some((2, "deadline")));
-        assert_eq!(earlier_limit(Some(3), Some(2)), Some((2, "http_response")));
-        assert_eq!(earlier_limit(None, Some(2)), Some((2, "http_response")));
-        assert_eq!(earlier_limit::<u8>(None, None), None);
     }
 }

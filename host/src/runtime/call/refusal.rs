@@ -9,7 +9,7 @@ use super::supervisor::Deadline;
 use crate::account::Account;
 use crate::error::{NoRoom, SpentQuota, TenantClosed};
 use crate::runtime::GuestError;
-use crate::runtime::cpu::scheduler::Refuse;
+use crate::runtime::cpu::scheduler::{Limit, Refuse};
 use crate::telemetry::long_wait::MentionedNames;
 use crate::telemetry::recorders::to_recorders;
 
@@ -81,7 +81,7 @@ pub(crate) enum Reporting {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Overload {
     /// The time limit that the call would miss.
-    pub(super) setting: &'static str,
+    pub(super) limit: Limit,
     pub(super) reporting: Reporting,
 }
 
@@ -93,7 +93,11 @@ impl Overload {
 
     /// Reports the refusal, in the admission or in the scheduler's queue. A guest of an embedder's own linker has no account.
     pub(super) fn refuse(self, account: Option<&Account>, guest: &str) -> Refusal {
-        let error = GuestError::Overloaded { guest: guest.to_owned(), setting: self.setting };
+        let setting = match self.limit {
+            Limit::Deadline => "deadline",
+            Limit::Response => "http_response",
+        };
+        let error = GuestError::Overloaded { guest: guest.to_owned(), setting };
         account.inspect(|account| account.count_refusal(Reason::Overload.label()));
         Refusal { reason: Reason::Overload, error }.report(account.and_then(Account::label), guest, self.reporting)
     }

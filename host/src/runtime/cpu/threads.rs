@@ -23,7 +23,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
 use super::route::Route;
-use super::scheduler::{self, GuestQueue, Treatment};
+use super::scheduler::{self, GuestQueue, Limit, TimeLimits, Treatment};
 use super::starvation;
 use super::time_slice::{Clock, SHORT, TimeSlice};
 use crate::account::{Account, machine_cores, short_pauses};
@@ -149,9 +149,9 @@ impl Placement {
         self.about_to_move.load(Relaxed) >= MOVES_AT_ONCE * machine_cores()
     }
 
-    /// Whether a new call with this time limit would start too late.
-    pub(crate) fn refuses(&self, limit: Duration, route: Route) -> bool {
-        self.would_queue() && self.queue.refuses(limit, route)
+    /// The time limit that a new call would miss, if it would start too late.
+    pub(crate) fn refuses(&self, limits: TimeLimits, route: Route) -> Option<Limit> {
+        self.would_queue().then(|| self.queue.refuses(limits, route)).flatten()
     }
 
     /// Whether the next run would have to wait with those on the threads.

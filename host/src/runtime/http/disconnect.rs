@@ -15,6 +15,7 @@ use super::body::Progress;
 use super::handler::Handler;
 use super::{HttpGuest, in_time, late_response};
 use crate::clock::after;
+use crate::runtime::cpu::scheduler::Attendance;
 
 /// The beginning of a response, which a handler still owes.
 pub(super) struct AwaitedHead {
@@ -30,6 +31,7 @@ pub(super) struct Attended {
     /// `None` once the response has begun.
     pub(super) awaited: Option<AwaitedHead>,
     pub(super) progress: Arc<Progress>,
+    pub(super) attendance: Arc<Attendance>,
     pub(super) guest: HttpGuest,
     pub(super) grace: Duration,
 }
@@ -47,9 +49,15 @@ impl Drop for Attended {
                     "a client has left in mid-response, so its handler is cancelled: to let it finish, give",
                 );
             }
-        } else if let Ok(runtime) = Handle::try_current() {
+        } else if let Ok(runtime) = Handle::try_current()
+            // A handler that has not run has nothing to finish.
+            && self.attendance.leave()
+        {
             let (handler, awaited, end) = (self.handler.take(), self.awaited.take(), after(Instant::now(), self.grace));
-            runtime.spawn(go_on(handler, awaited, Arc::clone(&self.progress), self.guest.clone(), end));
+            self.guest
+                .0
+                .departed
+                .spawn_on(go_on(handler, awaited, Arc::clone(&self.progress), self.guest.clone(), end), &runtime);
         }
     }
 }

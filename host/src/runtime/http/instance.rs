@@ -15,6 +15,7 @@ use wasmtime_wasi_http::p2::bindings::http::types::{IncomingRequest, Scheme};
 use wasmtime_wasi_http::{WasiBody, WasiHttpView as _};
 
 use super::body::Progress;
+use crate::runtime::cpu::scheduler::Attendance;
 use crate::runtime::error::GuestError;
 use crate::runtime::instance::Sandbox;
 use crate::runtime::instance::pool::{Ticket, log_end};
@@ -37,6 +38,7 @@ pub(super) struct Exchange {
     pub(super) request: Request<WasiBody>,
     pub(super) head: Head,
     pub(super) progress: Arc<Progress>,
+    pub(super) attendance: Arc<Attendance>,
 }
 
 impl Instance {
@@ -48,14 +50,18 @@ impl Instance {
     /// Handles a request. Then the instance ends, unless it has a ticket and all went well.
     pub(super) async fn serve(
         mut self: Box<Self>,
-        Exchange { request, head, progress }: Exchange,
+        Exchange { request, head, progress, attendance }: Exchange,
         ticket: Option<Ticket<Box<Self>>>,
         loaded: &Loaded,
     ) -> Result<(), GuestError> {
+        if !attendance.begin_handler() {
+            // The server is about to cancel this call.
+            return std::future::pending().await;
+        }
         // Dropped before the store, however this ends.
         let breaking = BreakOnDrop(Some(&progress));
         let scope = self.sandbox.begin_call(loaded);
-        let end = scope.run(pin!(self.handle(request, head))).await?;
+        let end = scope.run(pin!(self.handle(request, head, &attendance))).await?;
         let has_responded = match end {
             Ok(has_responded) => has_responded,
             // A program that ends like this has said everything.
@@ -73,7 +79,7 @@ impl Instance {
     }
 
     /// Runs the handler until it has nothing more to do. The response begins before. False if the handler gave an error in its place.
-    async fn handle(&mut self, request: Request<WasiBody>, head: Head) -> wasmtime::Result<bool> {
+    async fn handle(&mut self, request: Request<WasiBody>, head: Head, attendance: &Attendance) -> wasmtime::Result<bool> {
         let exports = match &mut self.exports {
             Some(exports) => &*exports,
             unstarted @ None => {
@@ -100,6 +106,7 @@ impl Instance {
                 && let Some(head) = head.take()
             {
                 has_responded = response.is_ok();
+                attendance.begin_response();
                 // The client may have gone.
                 let _ = head.send(response);
             }

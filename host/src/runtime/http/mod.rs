@@ -36,6 +36,7 @@ use http_body::Body;
 use http_body_util::Full;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 use wasmtime::Store;
 use wasmtime::component::{Component, InstancePre, Linker};
@@ -95,6 +96,8 @@ struct Shared {
     /// Their `http_…` parts apply in place of those of the policy.
     own_limits: Option<CallLimits>,
     turns: Arc<Turns>,
+    /// The requests among these turns that are in their grace period.
+    departed: TaskTracker,
     pool: Arc<Pool<Box<Instance>>>,
     is_inline: bool,
     has_logged_cancellation: Arc<AtomicBool>,
@@ -143,6 +146,7 @@ impl HttpGuest {
             settings,
             own_limits: None,
             turns,
+            departed: TaskTracker::new(),
             pool,
             is_inline: false,
             has_logged_cancellation: Arc::default(),
@@ -170,7 +174,12 @@ impl HttpGuest {
 
     /// The same handler with the `http_…` parts of these limits, and with turns of its own.
     pub(crate) fn with_http_limits(&self, limits: &CallLimits) -> Self {
-        Self(Arc::new(Shared { own_limits: Some(*limits), turns: Turns::new(None), ..Shared::clone(&self.0) }))
+        Self(Arc::new(Shared {
+            own_limits: Some(*limits),
+            turns: Turns::new(None),
+            departed: TaskTracker::new(),
+            ..Shared::clone(&self.0)
+        }))
     }
 
     /// The same handler with these arguments, this environment and this output. By default it has none of them.
@@ -279,15 +288,18 @@ impl HttpGuest {
         }
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
-        let Shared { loaded, settings, turns, .. } = &*self.0;
+        let Shared { loaded, settings, turns, departed, .. } = &*self.0;
         let route = Route::of_request(&request);
         let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
-        let call = loaded.admit(settings, Origin::Request(&limits), route).await.map_err(refused)?;
+        let mut call =
+            loaded.admit(settings, Origin::Request(&limits), route).await.map_err(|why| refused(why, departed.len()))?;
+        let attendance = Arc::clone(call.attendance.insert(Arc::default()));
         let (sender, head) = oneshot::channel();
-        let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress) };
+        let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress), attendance: Arc::clone(&attendance) };
         let handler = self.start(exchange, call, http_response).await.map_err(|why| failed(&why))?;
         let awaited = Some(AwaitedHead { head, since: Instant::now(), limit: http_response });
-        let mut attended = Attended { handler, awaited, progress, guest: self.clone(), grace: of_policy.disconnect_grace };
+        let mut attended =
+            Attended { handler, awaited, progress, attendance, guest: self.clone(), grace: of_policy.disconnect_grace };
         // The grace is for a client that leaves, not for a handler that has broken a limit.
         let (head, body) = self.head(&mut attended, max).await.inspect_err(|_| drop(attended.handler.take()))?.into_parts();
         attended.awaited = None;
@@ -408,7 +420,7 @@ fn too_large(max: u64) -> Failure {
     Failure::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body of the request is over {max} bytes"))
 }
 
-fn refused(Refusal { reason, error }: Refusal) -> Failure {
+fn refused(Refusal { reason, error }: Refusal, _departed: usize) -> Failure {
     // This limit is the handler's own, so its response has no error of a guest.
     Failure { error: (reason != Reason::HttpConcurrency).then(|| error.clone()), ..failed(&error) }
 }

@@ -115,6 +115,17 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 });
                 Ok(Response::new(Fields::new(), Some(contents), trailers).0)
             }
+            // Responds at once, and then computes for this many steps.
+            ["export", steps] => {
+                let steps: u64 = steps.parse().unwrap();
+                let ((mut body, contents), (_no_trailers, trailers)) = (wit_stream::new(), wit_future::new(|| Ok(None)));
+                wit_bindgen::spawn_local(async move {
+                    body.write_all(b"first ".to_vec()).await;
+                    (0..steps).for_each(|step| _ = std::hint::black_box(step));
+                    body.write_all(b"last".to_vec()).await;
+                });
+                Ok(Response::new(Fields::new(), Some(contents), trailers).0)
+            }
             // Tests change these bytes in the file, so the optimiser has to keep them together.
             ["build"] => Ok(respond(200, std::hint::black_box(b"build 1").to_vec())),
             ["loop"] => loop {

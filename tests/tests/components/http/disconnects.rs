@@ -104,3 +104,16 @@ async fn http_handler_that_computes_for_ever_ends_with_its_grace() {
         timeout(PATIENCE, guest.wait_idle()).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn http_handler_that_has_not_run_is_cancelled_in_spite_of_a_grace() {
+    let runtime = runtime("memory:").await;
+    let [.., new, old] = all(&runtime, with_grace(HOUR)).await;
+    for guest in [new, old] {
+        // The handler has a task, which this runtime of one thread has not polled yet.
+        let mut request = Box::pin(send(&guest, "/bill/open/ann"));
+        assert!((&mut request).now_or_never().is_none() && guest.wait_idle().now_or_never().is_none());
+        drop(request);
+        assert!(!is_billed(&runtime, &guest, "ann").await);
+    }
+}

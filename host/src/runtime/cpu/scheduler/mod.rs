@@ -12,20 +12,20 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 
-use self::rules::{Answer, CallId, GuestId, Rules, Terms, Time, Turn};
+pub(crate) use self::attendance::Attendance;
+use self::rules::{Answer, CallId, Client, GuestId, Rules, Terms, Time, Turn};
+pub(crate) use self::rules::{Limit, TimeLimits};
 use super::route::Route;
 use super::starvation;
 use super::time_slice::{Clock, TimeSlice};
 use crate::account::Account;
 use crate::util::lock;
 
+mod attendance;
 mod rules;
 
 /// How often the rules learn the time while calls wait. A blocked turn then ends within two time slices of its limit.
 const TICK: Duration = Duration::from_millis(10);
-
-/// A later deadline is as good as none, and could overflow the rules' sums.
-const DISTANT: Duration = Duration::from_hours(24 * 365);
 
 static SCHEDULER: LazyLock<Mutex<Scheduler>> =
     LazyLock::new(|| Mutex::new(Scheduler { rules: Rules::default(), tasks: BTreeMap::new(), began: Instant::now() }));
@@ -56,6 +56,11 @@ fn update<T>(event: impl FnOnce(&mut Scheduler, Time) -> T) -> T {
     result
 }
 
+/// A limit of over a year is as good as none, and could overflow the rules' sums.
+fn unless_distant(limit: Duration) -> Option<Duration> {
+    (limit < Duration::from_hours(24 * 365)).then_some(limit)
+}
+
 /// Whether the whole process is overloaded.
 pub(super) fn is_crowded() -> bool {
     IS_CROWDED.load(Relaxed)
@@ -83,8 +88,9 @@ pub(crate) struct GuestQueue {
 
 /// How the scheduler treats a call.
 pub(crate) struct Treatment<T> {
-    /// The earlier of `deadline` and `http_response`. A response that has begun can outlive it.
-    pub(crate) deadline: Option<tokio::time::Instant>,
+    pub(crate) limits: TimeLimits<tokio::time::Instant>,
+    /// Only an HTTP request has a client that can change.
+    pub(crate) attendance: Option<Arc<Attendance>>,
     pub(crate) route: Route,
     /// Another call or a load waits for it.
     pub(crate) is_awaited: bool,
@@ -99,7 +105,14 @@ pub(crate) type Refuse<T> = Box<dyn FnOnce(Option<&Account>, &str) -> T + Send>;
 
 impl<T> Default for Treatment<T> {
     fn default() -> Self {
-        Self { deadline: None, route: Route::default(), is_awaited: false, may_hold_locks: false, refusal: None }
+        Self {
+            limits: TimeLimits::default(),
+            attendance: None,
+            route: Route::default(),
+            is_awaited: false,
+            may_hold_locks: false,
+            refusal: None,
+        }
     }
 }
 
@@ -112,9 +125,11 @@ impl GuestQueue {
         self.id.get().is_some()
     }
 
-    /// Whether a new call with this time limit would start too late.
-    pub(super) fn refuses(&self, limit: Duration, route: Route) -> bool {
-        limit < DISTANT && self.id.get().is_some_and(|id| update(|it, now| it.rules.refuses(*id, limit, route.0, now)))
+    /// The time limit that a new call would miss, if it would start too late.
+    pub(super) fn refuses(&self, limits: TimeLimits, route: Route) -> Option<Limit> {
+        let (id, limits) = (self.id.get()?, limits.filter_map(unless_distant));
+        limits.in_order().next()?;
+        update(|it, now| it.rules.refuses(*id, limits, route.0, now))
     }
 
     /// Its tenant, if that has used more than its cores.
@@ -124,11 +139,17 @@ impl GuestQueue {
 
     /// Polls `work` in its turns.
     pub(super) async fn run<T>(&self, mut work: BoxFuture<'static, T>, treatment: Treatment<T>) -> T {
-        let Treatment { deadline, route, is_awaited, may_hold_locks, mut refusal } = treatment;
-        let limit = deadline.map(|at| at.duration_since(tokio::time::Instant::now())).filter(|limit| *limit < DISTANT);
-        let terms = Terms { limit, route: route.0, is_refusable: refusal.is_some(), is_urgent: is_awaited || may_hold_locks };
+        let Treatment { limits, attendance, route, is_awaited, may_hold_locks, mut refusal } = treatment;
+        let limits = limits.filter_map(|at| unless_distant(at.duration_since(tokio::time::Instant::now())));
+        let (is_refusable, is_urgent) = (refusal.is_some(), is_awaited || may_hold_locks);
         let (guest, cores) = (self.id(), self.cores());
-        let mut place = Place { id: update(|it, now| it.rules.arrive(guest, terms, cores, now)), has_finished: false };
+        let arrive = |client| {
+            update(|it, now| {
+                it.rules.arrive(guest, Terms { limits, client, route: route.0, is_refusable, is_urgent }, cores, now)
+            })
+        };
+        let id = attendance.map_or_else(|| arrive(Client::Waits), |it| it.arrive(arrive));
+        let mut place = Place { id, has_finished: false };
         let waker = Waker::from(Arc::new(CallWaker(place.id)));
         let mut holds_locks = false;
         loop {

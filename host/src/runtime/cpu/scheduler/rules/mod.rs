@@ -9,11 +9,15 @@ use std::time::Duration;
 use self::orders::{Order, Place};
 use self::queue::Queue;
 use self::shares::{Share, Shares, Standing};
+pub(super) use self::terms::Terms;
+pub(crate) use self::terms::{Client, Limit, TimeLimits};
 
+mod backlog;
 mod estimates;
 mod orders;
 mod queue;
 mod shares;
+mod terms;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +26,9 @@ pub(super) type Time = Duration;
 
 /// The length of an epoch.
 const SLICE: Duration = Duration::from_millis(5);
+
+/// Ten slices. Shorter waits say nothing on a busy machine. A call on an unknown route is assumed to need this long.
+const MOMENT: Duration = SLICE.saturating_mul(10);
 
 /// A turn that outlasts three slices is blocked in a function of the host, and no longer counts as using a thread.
 const BLOCKED: Duration = SLICE.saturating_mul(3);
@@ -44,19 +51,6 @@ pub(super) struct CallId {
 /// The number of a call. A later call has a higher one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Arrival(u64);
-
-/// What is known of a call when it arrives.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Terms {
-    /// The time until its deadline.
-    pub(super) limit: Option<Duration>,
-    /// Calls with the same route probably need similar times.
-    pub(super) route: u64,
-    /// Nothing of it has run, and nothing is lost with it.
-    pub(super) is_refusable: bool,
-    /// Others may wait for it.
-    pub(super) is_urgent: bool,
-}
 
 /// What a call is to do when its task is polled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,12 +86,16 @@ struct Call {
     chosen_by: Option<(Order, f64)>,
     /// The line has begun to serve it, and stays with it until it waits or ends.
     is_begun: bool,
+    /// Its response has begun in the present turn.
+    is_responding: bool,
+    /// Its CPU time when its stream last paused. A stream that pauses has caught up, so its next part is judged like a new call.
+    used_at_pause: Option<Duration>,
 }
 
 impl Call {
-    /// An HTTP handler that has responded can outlive its limit, and has none then.
+    /// The time limit that still applies. A handler that reads a long upload can outlive the limit for its response, and has none then.
     fn limit(&self, now: Time) -> Option<Duration> {
-        self.terms.limit.filter(|limit| now <= self.arrived + *limit)
+        self.terms.limit().filter(|limit| now <= self.arrived + *limit)
     }
 
     /// How long a call in a queue has waited for threads.
@@ -177,9 +175,9 @@ impl Rules {
         self.shares.is_crowded
     }
 
-    /// Whether a new call with this time limit would start too late.
-    pub(super) fn refuses(&mut self, guest: GuestId, limit: Duration, route: u64, now: Time) -> bool {
-        self.queue(guest).is_some_and(|queue| queue.refuses(limit, route, now))
+    /// The time limit that a new call would miss, if it would start too late.
+    pub(super) fn refuses(&mut self, guest: GuestId, limits: TimeLimits, route: u64, now: Time) -> Option<Limit> {
+        self.queue(guest)?.refuses(limits, route, now)
     }
 
     pub(super) fn arrive(&mut self, guest: GuestId, terms: Terms, cores: Option<f64>, now: Time) -> CallId {
@@ -245,10 +243,24 @@ impl Rules {
             Some((State::Computing { is_woken }, _)) => *is_woken = true,
             Some((State::Idle, _)) => {
                 let Some((_, mut call)) = self.calls.remove(&id) else { return };
-                call.idle += now.saturating_sub(call.since);
+                let idle = now.saturating_sub(call.since);
+                call.idle += idle;
+                if call.terms.client.has_response() && idle > MOMENT {
+                    (call.used_at_pause, call.queued, call.place) = (Some(call.used), Duration::ZERO, None);
+                }
                 self.enqueue(id, call, now);
             }
             _ => {}
+        }
+    }
+
+    /// The response of a call has begun, or its client has left.
+    pub(super) fn set_client(&mut self, id: CallId, client: Client, now: Time) {
+        let Some((_, queue)) = self.tenants.get_mut(&id.guest.tenant).and_then(|it| it.guests.get_mut(&id.guest)) else { return };
+        match self.calls.get_mut(&id) {
+            Some((State::Refused, _)) => {}
+            Some((_, call)) => queue.set_client(call, client, now),
+            None => queue.set_client_of_queued(id.number, client, now),
         }
     }
 
@@ -266,7 +278,7 @@ impl Rules {
         let has_yielded = state == State::Computing { is_woken: true };
         if let Some((served, queue)) = tenant.guests.get_mut(&id.guest) {
             tenant.shares.charge(served, taken);
-            queue.charge(&mut call, turn.used, has_yielded);
+            queue.charge(&mut call, turn.used, has_yielded, now);
         }
         call.terms = Terms { is_refusable: false, is_urgent: turn.is_urgent, ..call.terms };
         if has_yielded {

@@ -28,15 +28,28 @@ impl Order {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place(u64);
 
+/// Where a call stands among the urgent ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urgency {
+    Awaited(Place),
+    Abandoned(Place),
+}
+
 /// The parts of the line, from its front to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     /// The line stays with a call until that call waits or ends.
     Begun,
+    /// These calls have sent a part of a response, and have only their grace period to end.
+    InGrace,
+    /// These calls were admitted for good when their response began, so new requests do not pass them.
+    Responding,
     WithDeadline,
     WithoutDeadline,
     /// These calls will probably fail.
     Late,
+    /// The clients of these calls have left before the response.
+    Abandoned,
 }
 
 /// Where a call stands within its part of the line.
@@ -44,6 +57,7 @@ pub(super) enum Part {
 pub(super) enum Sequence {
     OldestFirst(Arrival),
     NewestFirst(Reverse<Arrival>),
+    RoundRobin(Place),
 }
 
 /// Why a call gets spare turns, from the first reason to the last.
@@ -59,21 +73,28 @@ pub(super) enum SpareTurn {
 /// Where a call is in each order. The default is in none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    pub(super) urgent: Option<Place>,
+    pub(super) urgent: Option<Urgency>,
     pub(super) rotation: Option<Place>,
     pub(super) line: Option<(Part, Sequence)>,
     pub(super) spare: Option<SpareTurn>,
 }
 
+impl Position {
+    pub(super) fn is_in(self, part: Part) -> bool {
+        self.line.is_some_and(|(own, _)| own == part)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Orders {
-    urgent: BTreeSet<(Place, Arrival)>,
+    urgent: BTreeSet<(Urgency, Arrival)>,
     rotation: BTreeSet<(Place, Arrival)>,
     line: BTreeSet<((Part, Sequence), Arrival)>,
     spare: BTreeSet<(SpareTurn, Arrival)>,
     /// The time that each order has had, divided by its weight.
     spent: [Duration; Order::ALL.len()],
     last_place: Place,
+    abandoned: usize,
 }
 
 impl Orders {
@@ -87,6 +108,7 @@ impl Orders {
         move_within(&mut self.rotation, call, old.rotation, new.rotation);
         move_within(&mut self.line, call, old.line, new.line);
         move_within(&mut self.spare, call, old.spare, new.spare);
+        self.abandoned = self.abandoned + usize::from(new.is_in(Part::Abandoned)) - usize::from(old.is_in(Part::Abandoned));
     }
 
     pub(super) fn first(&self, order: Order) -> Option<Arrival> {
@@ -105,6 +127,10 @@ impl Orders {
 
     pub(super) fn rotating(&self) -> usize {
         self.rotation.len()
+    }
+
+    pub(super) fn abandoned(&self) -> usize {
+        self.abandoned
     }
 
     /// Chooses the order that has had the least time, and returns it with its first call.

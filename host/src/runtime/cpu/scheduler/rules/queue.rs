@@ -7,16 +7,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::estimates::{Costs, History};
-use super::orders::{Order, Orders, Part, Position, Sequence, SpareTurn};
+use super::backlog::Backlog;
+use super::estimates::Costs;
+use super::orders::{Order, Orders, Part, Position, Sequence, SpareTurn, Urgency};
 use super::shares::{Share, Standing};
-use super::{Arrival, Call, SLICE, Time, count};
+use super::{Arrival, Call, Client, Limit, MOMENT, SLICE, Time, TimeLimits, count};
 
 /// Stands for the deadline of a call without one: about as long as a person waits for a page.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-/// Ten slices. Shorter waits say nothing on a busy machine. A call on an unknown route is assumed to need this long.
-const MOMENT: Duration = SLICE.saturating_mul(10);
 
 /// The time between two reviews, for each call. A hundred calls are reviewed at each tick, and a longer queue costs no more.
 const REVIEW: Duration = Duration::from_micros(100);
@@ -28,27 +26,19 @@ const TENTH: f64 = 0.1;
 pub(super) struct Queue {
     calls: BTreeMap<Arrival, (Call, Position)>,
     orders: Orders,
-    history: History,
     share: Share,
     next_review: Time,
     /// How many times as long as its CPU time a call takes in rotation.
     stretch: f64,
-    /// A quarter of what the most expensive route in the queue needs. Refusing a call that needs less would save little.
-    cheap: Duration,
-    backlog: Backlog,
+    /// The backlog for deadlines. Its costs are those of whole calls, so they also decide the order.
+    whole: Backlog,
+    /// The backlog for the beginnings of responses.
+    responses: Backlog,
     impatience: Impatience,
     /// The line has lost a call that it had begun, so it begins them too late. Until then it takes the newest.
     newest_until: Time,
     /// A call was refused or lost. That shows overload for [`PATIENCE`], or until the queue is empty.
     shedding_until: Time,
-}
-
-/// The waiting calls that have a time limit.
-#[derive(Debug, Clone, Copy, Default)]
-struct Backlog {
-    /// The CPU time that they still need.
-    work: Duration,
-    longest_wait: Duration,
 }
 
 /// A client has given up a waiting call `after` this time. That counts as the deadline of all calls `until` then.
@@ -59,8 +49,12 @@ struct Impatience {
 }
 
 impl Queue {
-    pub(super) fn push(&mut self, number: Arrival, mut call: Call, now: Time) {
-        self.shedding_until = if self.is_empty() { now } else { self.shedding_until };
+    pub(super) fn push(&mut self, number: Arrival, call: Call, now: Time) {
+        self.shedding_until = if self.calls.len() == self.orders.abandoned() { now } else { self.shedding_until };
+        self.insert(number, call, now);
+    }
+
+    fn insert(&mut self, number: Arrival, mut call: Call, now: Time) {
         (call.since, call.place) = (now, call.place.or_else(|| Some(self.orders.next_place())));
         let position = self.position(number, &call, now);
         self.orders.move_call(number, Position::default(), position);
@@ -76,17 +70,18 @@ impl Queue {
     /// Takes the call that computes next.
     pub(super) fn pop(&mut self, now: Time) -> Option<(Arrival, Call)> {
         let (order, number) = self.orders.choose()?;
-        let (weight, begins) = (self.weight(order, now), order == Order::Line && self.orders.front() != Some(Part::Late));
+        let begins = order == Order::Line && self.orders.front().is_some_and(|part| part < Part::Late);
+        let weight = self.weight(order, now);
         let call = self.remove(number, now)?;
         Some((number, Call { chosen_by: Some((order, weight)), is_begun: call.is_begun || begins, ..call }))
     }
 
     /// Urgent calls get as much time as all others. Calls at risk pool the time that they would get in rotation.
     fn weight(&self, order: Order, now: Time) -> f64 {
-        let rotating = count(self.orders.rotating()) / count(self.calls.len());
+        let rotating = count(self.orders.rotating()) / self.competing();
         // Before overload, the line gets a third of the pooled turns: a half makes a p95 exceed 1.25 times that of round robin.
         // It gets that half while no costs are known, because only a call that ends shows them.
-        let line = if self.is_overloaded(now) { 1.0 - TENTH } else { 1.0 / if self.cheap.is_zero() { 2.0 } else { 3.0 } };
+        let line = if self.is_overloaded(now) { 1.0 - TENTH } else { 1.0 / if self.whole.cheap.is_zero() { 2.0 } else { 3.0 } };
         let pooled = (1.0 - rotating).max(TENTH);
         match order {
             Order::Urgent => 1.0,
@@ -97,41 +92,72 @@ impl Queue {
     }
 
     /// A call has had a turn. If it then waits for the host, it keeps its place until it has had a whole slice.
-    pub(super) fn charge(&mut self, call: &mut Call, used: Duration, has_yielded: bool) {
+    pub(super) fn charge(&mut self, call: &mut Call, used: Duration, has_yielded: bool, now: Time) {
         if let Some((order, weight)) = call.chosen_by {
             self.orders.charge(order, weight, used);
         }
         let slices = |time: Duration| time.as_micros() / SLICE.as_micros();
         call.place = call.place.filter(|_| !has_yielded && slices(call.used + used) == slices(call.used));
         (call.used, call.has_waited, call.is_begun) = (call.used + used, !has_yielded, call.is_begun && has_yielded);
+        if std::mem::take(&mut call.is_responding) {
+            self.responses.history.add(call.terms.route, call.used, call.idle, now);
+        }
     }
 
-    /// A call has ended by itself, or else by its deadline or its caller. A loss shows overload if the call needed no more than usual,
-    /// and was in the queue for a quarter of its life: a slow upstream is not the cause then. Only a missed deadline causes refusals.
-    pub(super) fn end(&mut self, call: &Call, has_finished: bool, now: Time) {
-        if has_finished {
-            return self.history.add(call.terms.route, call.used, call.idle, now);
+    /// Changes the client of a call that is in no queue. A client that leaves shows impatience at once, although its call goes on.
+    pub(super) fn set_client(&mut self, call: &mut Call, client: Client, now: Time) {
+        if client.has_left() {
+            self.count_loss(call, now);
         }
-        let (age, costs) = (now.saturating_sub(call.arrived), self.history.costs(call.terms.route));
+        call.is_responding |= client == Client::Receives;
+        call.is_begun &= client != Client::LeftBeforeResponse;
+        call.terms.client = client;
+    }
+
+    pub(super) fn set_client_of_queued(&mut self, number: Arrival, client: Client, now: Time) {
+        let Some(mut call) = self.remove(number, now) else { return };
+        self.set_client(&mut call, client, now);
+        self.insert(number, call, now);
+    }
+
+    /// A call has ended by itself, or else by a time limit or its caller.
+    pub(super) fn end(&mut self, call: &Call, has_finished: bool, now: Time) {
+        if !has_finished {
+            return self.count_loss(call, now);
+        }
+        self.whole.history.add(call.terms.route, call.used, call.idle, now);
+        if call.terms.present_limits().response.is_some() {
+            self.responses.history.add(call.terms.route, call.used, call.idle, now);
+        }
+    }
+
+    /// A loss shows overload if the call needed no more than usual, and was in the queue for a quarter of its life: a slow upstream is
+    /// not the cause then. Only a missed time limit causes refusals.
+    fn count_loss(&mut self, call: &Call, now: Time) {
+        if call.terms.client.has_left() {
+            return;
+        }
+        let (age, costs) = (now.saturating_sub(call.arrived), self.costs(call));
         self.newest_until = if call.is_begun { now + age.min(PATIENCE) } else { self.newest_until };
-        match call.terms.limit {
+        match call.terms.limit() {
             _ if call.queued <= MOMENT.max(age / 4) || call.used > costs.map_or(MOMENT, |it| it.high.max(MOMENT)) => {}
             Some(limit) if age + MOMENT >= limit => self.shedding_until = now + PATIENCE,
             _ => self.impatience = Impatience { after: age, until: now + age.min(PATIENCE) },
         }
     }
 
-    /// Whether a new call is refused. A quarter of its time is the least that is left to the queue, and the wait that rules out a burst.
-    pub(super) fn refuses(&mut self, limit: Duration, route: u64, now: Time) -> bool {
-        let costs = self.history.costs(route).filter(|_| count(self.calls.len()) > self.share.cores.ceil());
-        let Some(costs) = costs.filter(|costs| costs.low > self.cheap) else { return false };
-        let (left, Backlog { work, longest_wait }) = (limit.saturating_sub(costs.idle).max(limit / 4), self.backlog);
-        let (fits, has_stood) = (left.mul_f64(self.share.cores), longest_wait > left / 4);
-        // Once it sheds load, it takes only half of what fits. That leaves room for errors of the estimate.
-        let refuses = (has_stood && work > fits) || (now < self.shedding_until && work > fits / 2);
-        self.shedding_until = if refuses { now + PATIENCE } else { self.shedding_until };
-        self.backlog.work += if refuses { Duration::ZERO } else { costs.mean };
-        refuses
+    /// The time limit that a new call would miss, if it is refused.
+    pub(super) fn refuses(&mut self, limits: TimeLimits, route: u64, now: Time) -> Option<Limit> {
+        let (cores, is_shedding) = (self.share.cores, now < self.shedding_until);
+        if self.competing() <= cores.ceil() {
+            return None;
+        }
+        let missed = limits.in_order().find(|(limit, time)| self.backlog(*limit).refuses(route, *time, cores, is_shedding));
+        match missed {
+            Some(_) => self.shedding_until = now + PATIENCE,
+            None => limits.in_order().for_each(|(limit, _)| self.backlog(limit).admit(route)),
+        }
+        missed.map(|(limit, _)| limit)
     }
 
     /// Judges all calls again, if that is due. A long queue refuses unstarted calls in the last moment or quarter of their time.
@@ -139,25 +165,26 @@ impl Queue {
         if now < self.next_review {
             return Vec::new();
         }
-        let (is_overloaded, is_long) = (self.is_overloaded(now), count(self.calls.len()) > share.cores.ceil());
+        let sheds = self.is_overloaded(now) || self.competing() > share.cores.ceil();
+        (self.share, self.stretch) = (share, self.competing().max(1.0) / share.cores);
         let (mut calls, mut refused) = (std::mem::take(&mut self.calls), Vec::new());
-        let means = calls.values().filter_map(|(call, _)| Some(self.history.costs(call.terms.route)?.mean));
-        (self.cheap, self.backlog) = (means.max().unwrap_or_default() / 4, Backlog::default());
-        (self.share, self.stretch) = (share, count(calls.len().max(1)) / share.cores);
+        let with_client = || calls.values().map(|(call, _)| call).filter(|call| !call.terms.client.has_left());
+        let whole = with_client().filter(|call| !self.is_feed(call)).filter_map(|call| self.costs(call));
+        self.whole.reset(whole.map(|costs| costs.mean).max());
+        let responses =
+            with_client().filter(|call| call.terms.client == Client::Waits).filter_map(|call| self.response_costs(call));
+        self.responses.reset(responses.map(|costs| costs.mean).max());
         self.next_review = now + REVIEW.mul_f64(count(calls.len()));
         for (&number, (call, position)) in &mut calls {
-            let (costs, new) = (self.history.costs(call.terms.route), self.position(number, call, now));
+            let new = self.position(number, call, now);
             self.orders.move_call(number, std::mem::replace(position, new), new);
             let has_no_time = |limit: Duration| self.next_review + MOMENT.min(limit / 4) >= call.arrived + limit;
-            let sheds = costs.is_some() && (is_overloaded || is_long);
-            refused.extend((sheds && call.terms.is_refusable && call.terms.limit.is_some_and(has_no_time)).then_some(number));
-            let counts =
-                |it: &Costs| call.limit(now).is_some() && call.used <= it.high && !matches!(new.line, Some((Part::Late, _)));
-            if let Some(costs) = costs.filter(counts) {
-                // The mean may be that of other calls than those in the queue.
-                let work = costs.mean.min(costs.last).saturating_sub(call.used);
-                self.backlog.work += work;
-                self.backlog.longest_wait = self.backlog.longest_wait.max(call.queued(now));
+            let is_known = || self.costs(call).or(self.response_costs(call)).is_some();
+            if sheds && call.terms.is_refusable && call.terms.limit().is_some_and(has_no_time) && is_known() {
+                refused.push(number);
+            }
+            if call.limit(now).is_some() && !new.is_in(Part::Late) {
+                call.terms.present_limits().in_order().for_each(|(limit, _)| self.backlog(limit).count(call, call.queued(now)));
             }
         }
         self.calls = calls;
@@ -171,16 +198,44 @@ impl Queue {
 
     pub(super) fn standing(&self) -> Standing {
         let first = |order| Some(&self.calls.get(&self.orders.first(order)?)?.0);
-        let costs = first(Order::Rotation).and_then(|call| self.history.costs(call.terms.route).filter(|_| call.used < SLICE));
+        let costs = first(Order::Rotation).and_then(|call| self.costs(call).filter(|_| call.used < SLICE));
         match self.orders.front().zip(first(Order::Line)) {
             _ if costs.is_some_and(|costs| costs.mean <= SLICE) => Standing::Cheap,
             Some((Part::Begun, _)) => Standing::Ending,
             Some(_) if self.orders.first(Order::Urgent).or(self.orders.first(Order::Rotation)).is_some() => Standing::Safe,
-            Some((Part::Late, _)) => Standing::Late,
+            Some((Part::InGrace, _)) => Standing::Due,
+            Some((Part::Late | Part::Abandoned, _)) => Standing::Late,
             // After three fifths of its time, it is late.
-            Some((_, call)) if call.queued(self.next_review) > call.terms.limit.unwrap_or(PATIENCE) * 2 / 5 => Standing::Due,
+            Some((_, call)) if call.queued(self.next_review) > call.terms.limit().unwrap_or(PATIENCE) * 2 / 5 => Standing::Due,
             first => first.map_or(Standing::Safe, |_| Standing::AtRisk),
         }
+    }
+
+    fn backlog(&mut self, limit: Limit) -> &mut Backlog {
+        match limit {
+            Limit::Deadline => &mut self.whole,
+            Limit::Response => &mut self.responses,
+        }
+    }
+
+    fn costs(&self, call: &Call) -> Option<Costs> {
+        self.whole.history.costs(call.terms.route)
+    }
+
+    fn response_costs(&self, call: &Call) -> Option<Costs> {
+        self.responses.history.costs(call.terms.route)
+    }
+
+    /// Whether the responses of a call's route go on for long. The sum of their work then says nothing about the queue.
+    fn is_feed(&self, call: &Call) -> bool {
+        let idle = |costs: Option<Costs>| costs.map(|costs| costs.idle);
+        let lasts = |before: Duration| idle(self.costs(call)).is_none_or(|whole| whole > before + PATIENCE);
+        call.terms.is_open_ended() && idle(self.response_costs(call)).is_some_and(lasts)
+    }
+
+    /// How many calls share the guest's time. The abandoned ones together count as one.
+    fn competing(&self) -> f64 {
+        count(self.calls.len() - self.orders.abandoned().saturating_sub(1))
     }
 
     fn is_overloaded(&self, now: Time) -> bool {
@@ -189,15 +244,34 @@ impl Queue {
 
     /// The time that a call has: until its deadline, or until clients give up.
     fn time(&self, call: &Call, now: Time) -> Option<Duration> {
-        call.limit(now).into_iter().chain((now < self.impatience.until).then_some(self.impatience.after)).min()
+        call.limit(now).into_iter().chain(self.may_lose_client(call, now).then_some(self.impatience.after)).min()
+    }
+
+    /// Whether the impatience of other clients counts for a call.
+    fn may_lose_client(&self, call: &Call, now: Time) -> bool {
+        now < self.impatience.until
+            && match call.terms.client {
+                Client::Waits => true,
+                // Without a pause, a response ends before the next one begins. The client of a much older stream has shown its patience.
+                Client::Receives => call.used_at_pause.is_some() && now < call.arrived + self.impatience.after * 2,
+                Client::LeftBeforeResponse | Client::LeftInResponse => false,
+            }
     }
 
     fn position(&self, number: Arrival, call: &Call, now: Time) -> Position {
-        let (costs, place) = (self.history.costs(call.terms.route), call.place);
-        let (urgent, need) = (place.filter(|_| call.terms.is_urgent), costs.map_or(MOMENT, |costs| costs.mean).max(call.used));
+        if call.terms.client == Client::LeftBeforeResponse {
+            return self.position_of_abandoned(number, call, now);
+        }
+        let awaits_feed = call.terms.client == Client::Waits && self.is_feed(call);
+        let (costs, place) = (if awaits_feed { self.response_costs(call) } else { self.costs(call) }, call.place);
+        let urgent = place.filter(|_| call.terms.is_urgent).map(Urgency::Awaited);
+        let is_streaming =
+            call.terms.client == Client::Receives && call.terms.is_open_ended() && !self.may_lose_client(call, now);
+        let since_pause = call.used_at_pause.filter(|_| is_streaming).map(|before| call.used - before);
+        let need = since_pause.unwrap_or_else(|| costs.map_or(MOMENT, |costs| costs.mean).max(call.used));
         // A deadline is at risk if rotation would take half of it. The other half is for the line.
         let fits = call.queued(now) + need.mul_f64(self.stretch) < self.time(call, now).unwrap_or(PATIENCE) / 2;
-        let is_safe = !call.is_begun && (fits || need <= self.cheap) && (costs.is_some() || !self.share.is_crowded);
+        let is_safe = !call.is_begun && (fits || need <= self.whole.cheap) && (costs.is_some() || !self.share.is_crowded);
         if is_safe || call.used > self.allowance(call, costs) {
             return Position { urgent, rotation: place, ..Position::default() };
         }
@@ -207,11 +281,13 @@ impl Queue {
         let line = match call.limit(now) {
             _ if call.is_begun => (Part::Begun, oldest_first),
             _ if self.is_late(call, costs, now) => (Part::Late, newest_first),
-            Some(_) => (Part::WithDeadline, by_age),
-            None => (Part::WithoutDeadline, by_age),
+            _ if call.terms.client == Client::LeftInResponse => (Part::InGrace, oldest_first),
+            _ if is_streaming => (Part::Responding, oldest_first),
+            None if call.terms.client == Client::Waits => (Part::WithoutDeadline, by_age),
+            _ => (Part::WithDeadline, by_age),
         };
         // A call whose wait has just ended may have got a lock, which only its next turn shows. A cheap one has a margin of 100 %.
-        let may_be_cheap = costs.is_none_or(|costs| costs.low <= self.cheap && call.used < costs.low * 2);
+        let may_be_cheap = costs.is_none_or(|costs| costs.low <= self.whole.cheap && call.used < costs.low * 2);
         let spare = match call.used {
             _ if is_overloaded && (call.has_waited || call.limit(now).is_none()) => place.map(SpareTurn::Stranded),
             _ if is_overloaded && !may_be_cheap => None,
@@ -221,10 +297,21 @@ impl Queue {
         Position { urgent, rotation: None, line: Some(line), spare }
     }
 
+    /// Abandoned calls end one after the other, so that a slow value is stored soon. One that may be a loop lets the others pass.
+    fn position_of_abandoned(&self, number: Arrival, call: &Call, now: Time) -> Position {
+        let may_loop = call.used > self.allowance(call, self.costs(call));
+        let sequence = call.place.filter(|_| may_loop).map_or(Sequence::OldestFirst(number), Sequence::RoundRobin);
+        // Its wait may have ended with a lock that calls with clients need.
+        let spare = if self.is_overloaded(now) { SpareTurn::Stranded } else { SpareTurn::Further };
+        let spare = call.place.filter(|_| call.has_waited).map(spare);
+        let urgent = call.place.filter(|_| call.terms.is_urgent).map(Urgency::Abandoned);
+        Position { urgent, rotation: None, line: Some((Part::Abandoned, sequence)), spare }
+    }
+
     /// After this much CPU time, a call may be a loop and rotates again: twice that of a long call, or a quarter of a short deadline,
     /// which leaves the line time for others. On an unknown route, it may go on until its deadline.
     fn allowance(&self, call: &Call, costs: Option<Costs>) -> Duration {
-        let (time, speed) = (call.terms.limit.unwrap_or(PATIENCE), self.share.speed);
+        let (time, speed) = (call.terms.limit().unwrap_or(PATIENCE), self.share.speed);
         costs.map_or(time.mul_f64(speed), |costs| (time.min(PATIENCE).mul_f64(speed) / 4).max(costs.high * 2))
     }
 
@@ -232,6 +319,8 @@ impl Queue {
     /// take time too, but has a chance in the first quarter of its time. Without reliable costs, it is late soon after it is at risk.
     fn is_late(&self, call: &Call, costs: Option<Costs>, now: Time) -> bool {
         let (Some(time), speed @ f64::MIN_POSITIVE..) = (self.time(call, now), self.share.speed) else { return false };
+        let is_for_response = call.terms.present_limits().response.is_some_and(|limit| Some(limit) == call.terms.limit());
+        let costs = if is_for_response { self.response_costs(call) } else { costs };
         let need = |it: Costs| it.high.saturating_sub(call.used).div_f64(speed) * 3 / 2 + it.idle * call.idle.is_zero().into();
         ((costs.is_none() || self.is_overloaded(now)) && call.queued(now) > time * 3 / 5)
             || now + costs.map_or(Duration::ZERO, need).min(time * 3 / 4) > call.arrived + time

@@ -3,6 +3,7 @@
 use self::simulation::{End, Job, Outcome, THREADS, ms, simulate};
 use super::{Answer, GuestId, Rules, Terms, Turn};
 
+mod clients;
 mod round_robin;
 mod simulation;
 mod workloads;

@@ -4,17 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::simulation::{End, Job, Machine, Outcome};
-use super::workloads::{BELOW_CAPACITY, DURATION, OVERLOADS, SPARED, Scene, spared};
+use super::workloads::{BELOW_CAPACITY, DEPARTED, DURATION, OVERLOADS, SPARED, Scene, spared};
 use super::{ENDLESS, percent, usual};
 
 const QUOTAS: [Option<u32>; 2] = [None, Some(50)];
 
 /// A call that has failed has taken all its time.
 fn p95(outcomes: &[Outcome], kind: &str) -> u32 {
-    let time = |it: &Outcome| it.job.patience.or(it.job.deadline).filter(|_| it.end != End::Served).unwrap_or(it.at - it.job.at);
+    let time = |it: &Outcome| {
+        it.job.patience.or(it.job.deadline).or(it.job.timeout).filter(|_| it.end != End::Served).unwrap_or(it.at - it.job.at)
+    };
     let mut times: Vec<_> = outcomes.iter().filter(|it| it.job.kind == kind).map(time).collect();
     times.sort_unstable();
     times[(times.len() - 1) * 95 / 100]
+}
+
+fn is_awaited(job: &Job) -> bool {
+    job.cost != ENDLESS && job.kind != DEPARTED
 }
 
 /// Which calls fail in a random burst is chance, so failures are added up for all runs of a workload.
@@ -30,14 +36,14 @@ fn compare(seeds: Range<u32>, tells_routes: bool) {
             let routed = jobs.iter().map(|job| Job { route: if tells_routes { job.route } else { 0 }, ..*job });
             let both =
                 [false, true].map(|is_round_robin| Machine { is_round_robin, ..scene.machine.clone() }.run(routed.clone()));
-            for kind in jobs.iter().filter(|job| job.cost != ENDLESS).map(|job| job.kind).collect::<BTreeSet<_>>() {
+            for kind in jobs.iter().filter(|job| is_awaited(job)).map(|job| job.kind).collect::<BTreeSet<_>>() {
                 let [ours, reference] = both.each_ref().map(|outcomes| p95(outcomes, kind));
                 if ours * 4 > reference * 5 {
                     missed.push(format!("{name}, {quota:?}, seed {seed}: the p95 of {kind:?} is {ours} ms, not {reference}"));
                 }
             }
             for (sum, outcomes) in failures.entry(name).or_default().iter_mut().zip(both) {
-                *sum += outcomes.iter().filter(|it| it.end != End::Served && it.job.cost != ENDLESS).count();
+                *sum += outcomes.iter().filter(|it| it.end != End::Served && is_awaited(&it.job)).count();
             }
         }
     }

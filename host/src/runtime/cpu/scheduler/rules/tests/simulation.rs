@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::super::{Answer, Arrival, CallId, GuestId, Rules, Terms, Turn};
+use super::super::{Answer, Arrival, CallId, Client, GuestId, Rules, Terms, TimeLimits, Turn};
 
 pub(super) const THREADS: u32 = 2;
 const EPOCH: u32 = 5;
@@ -20,8 +20,14 @@ pub(super) struct Job {
     pub(super) route: u64,
     pub(super) cost: u32,
     pub(super) deadline: Option<u32>,
+    /// The time in which its response has to begin. Only a request has one.
+    pub(super) timeout: Option<u32>,
+    /// After how much of its work the response begins. By default that is at its end.
+    pub(super) responds_after: Option<u32>,
     /// When the client gives up.
     pub(super) patience: Option<u32>,
+    /// How long it can go on after that. A stream then notices at its next write, and needs one more part of work to bill.
+    pub(super) grace: Option<u32>,
     pub(super) retries: u32,
     /// Until then, the client asks again as soon as it has an answer.
     pub(super) repeats_until: u32,
@@ -60,6 +66,8 @@ pub(super) enum End {
     RefusedAtOnce,
     RefusedLater,
     Lost,
+    /// It has ended by itself after its client had left.
+    FinishedInGrace,
 }
 
 #[derive(Debug)]
@@ -67,6 +75,7 @@ pub(super) struct Outcome {
     pub(super) job: Job,
     pub(super) end: End,
     pub(super) at: u32,
+    pub(super) has_responded: bool,
 }
 
 /// What the jobs run on.
@@ -87,6 +96,8 @@ enum Event {
     Wake(CallId),
     Resume(CallId),
     Drop(CallId),
+    Timeout(CallId),
+    Disconnect(CallId, u32),
 }
 
 #[derive(Default)]
@@ -96,6 +107,7 @@ struct Running {
     has_paused: bool,
     is_dropped: bool,
     is_known_holder: bool,
+    client: Client,
 }
 
 #[derive(Default)]
@@ -167,28 +179,49 @@ impl World {
             Event::EndTurn(id, used) => self.end_turn(id, used),
             Event::Wake(id) => self.wake(id),
             Event::Resume(id) => assert_eq!(self.rules.claim(id, ms(self.now)), Answer::Wait),
-            Event::Drop(id) => match self.running.get_mut(&id) {
-                // A guest that computes ends with its turn.
-                Some(running) if self.computing.contains(&id) => running.is_dropped = true,
-                _ => self.leave(id, End::Lost),
-            },
+            Event::Timeout(id) if self.running.get(&id).is_some_and(|it| it.client.has_response()) => {}
+            Event::Drop(id) | Event::Timeout(id) => self.cancel(id),
+            Event::Disconnect(id, grace) => self.disconnect(id, grace),
         }
     }
 
+    fn cancel(&mut self, id: CallId) {
+        match self.running.get_mut(&id) {
+            // A guest that computes ends with its turn.
+            Some(running) if self.computing.contains(&id) => running.is_dropped = true,
+            _ => self.leave(id, End::Lost),
+        }
+    }
+
+    fn disconnect(&mut self, id: CallId, grace: u32) {
+        let has_run = |it: &&mut Running| it.used > 0 || self.computing.contains(&id);
+        let Some(Running { job, used, client, .. }) = self.running.get_mut(&id).filter(has_run) else { return self.cancel(id) };
+        if let Some((part, _)) = job.wait.filter(|_| job.is_stream) {
+            job.cost = job.cost.min(job.next_stop(*used) + part);
+        }
+        *client = client.after_leaving();
+        self.rules.set_client(id, *client, ms(self.now));
+        self.after(grace, Event::Drop(id));
+    }
+
     fn arrive(&mut self, job: Job) {
-        let (guest, limit) = (GuestId { tenant: job.tenant, number: job.guest }, job.deadline.map(ms));
+        let guest = GuestId { tenant: job.tenant, number: job.guest };
+        let limits = TimeLimits { deadline: job.deadline.map(ms), response: job.timeout.map(ms) };
         let id = if self.machine.is_round_robin {
             self.arrivals += 1;
             *self.rotation.push_back_mut(CallId { guest, number: Arrival(self.arrivals) })
-        } else if limit.is_some_and(|limit| self.rules.refuses(guest, limit, job.route, ms(self.now))) {
-            return self.end(job, End::RefusedAtOnce);
+        } else if self.rules.refuses(guest, limits, job.route, ms(self.now)).is_some() {
+            return self.end(job, End::RefusedAtOnce, false);
         } else {
-            let terms = Terms { limit, route: job.route, is_refusable: true, is_urgent: false };
+            let terms = Terms { limits, route: job.route, is_refusable: true, ..Terms::default() };
             self.rules.arrive(guest, terms, self.cores(job), ms(self.now))
         };
         self.running.insert(id, Running { job, ..Running::default() });
-        if let Some(time) = job.patience.or(job.deadline) {
-            self.after(time, Event::Drop(id));
+        let leaving = job.grace.map_or(Event::Drop(id), |grace| Event::Disconnect(id, grace));
+        // Without a timeout, a job with an impatient client stands for a stream that outlives its limit.
+        let deadline = job.deadline.filter(|_| job.patience.is_none() || job.timeout.is_some());
+        for (time, event) in [(job.patience, leaving), (deadline, Event::Drop(id)), (job.timeout, Event::Timeout(id))] {
+            time.inspect(|time| self.after(*time, event));
         }
     }
 
@@ -235,7 +268,12 @@ impl World {
         let has_yielded = running.used + time < running.job.next_stop(running.used);
         running.used += time;
         running.is_known_holder |= has_yielded && self.lock.front() == Some(&id);
-        let Running { job, used, is_dropped, is_known_holder, .. } = *running;
+        let responds = running.job.timeout.is_some() && running.used >= running.job.responds_after.unwrap_or(running.job.cost);
+        if responds && running.client == Client::Waits {
+            running.client = Client::Receives;
+            self.rules.set_client(id, Client::Receives, ms(self.now));
+        }
+        let Running { job, used, is_dropped, is_known_holder, client, .. } = *running;
         if let Some(percent) = self.machine.quota.filter(|_| job.tenant == 0) {
             self.paid_at = self.paid_at.max(self.now) + time * 100 / percent;
         }
@@ -252,7 +290,7 @@ impl World {
         if is_dropped {
             self.leave(id, End::Lost);
         } else if used == job.cost {
-            self.leave(id, End::Served);
+            self.leave(id, if client.has_left() { End::FinishedInGrace } else { End::Served });
         }
     }
 
@@ -263,20 +301,20 @@ impl World {
     }
 
     fn leave(&mut self, id: CallId, end: End) {
-        let Some(Running { job, .. }) = self.running.remove(&id) else { return };
+        let Some(Running { job, client, .. }) = self.running.remove(&id) else { return };
         if let Some(place) = self.lock.iter().position(|other| *other == id) {
             self.lock.remove(place);
             self.hand_lock_over(if place == 0 { usize::MAX } else { 0 });
         }
-        self.rules.leave(id, end == End::Served, ms(self.now));
-        self.end(job, end);
+        self.rules.leave(id, matches!(end, End::Served | End::FinishedInGrace), ms(self.now));
+        self.end(job, end, client.has_response());
     }
 
-    fn end(&mut self, job: Job, end: End) {
+    fn end(&mut self, job: Job, end: End, has_responded: bool) {
         if end != End::Served && job.retries > 0 {
             return self.after(1, Event::Arrive(Job { retries: job.retries - 1, ..job }));
         }
-        self.outcomes.push(Outcome { job, end, at: self.now });
+        self.outcomes.push(Outcome { job, end, at: self.now, has_responded });
         if self.now < job.repeats_until {
             // A refusal takes 100 ms.
             let pause = if end == End::RefusedAtOnce { 100 } else { 1 };

@@ -1,5 +1,6 @@
 //! Mixed work with random arrivals. The same seed gives the same jobs.
 
+use super::clients::{feed, impatient, page};
 use super::simulation::{Job, Machine, THREADS};
 use super::{ENDLESS, usual};
 
@@ -15,7 +16,7 @@ pub(super) struct Scene {
 pub(super) type Workload = (&'static str, fn(&mut Scene) -> Vec<Job>);
 
 /// Work that round robin can serve. Closed loops of workers fill what the others leave.
-pub(super) const BELOW_CAPACITY: [Workload; 14] = [
+pub(super) const BELOW_CAPACITY: [Workload; 18] = [
     ("equal calls", |it| it.arrivals(usual(), 0.9)),
     ("impatient clients", |it| it.arrivals(Job { patience: Some(1_000), ..usual() }, 0.9)),
     ("pages and reports in 3 s", |it| it.pages_and_reports(3_000)),
@@ -66,6 +67,45 @@ pub(super) const BELOW_CAPACITY: [Workload; 14] = [
         let (tenants, cost) = ([20, 50, 200][it.below(3) as usize], [50, 200][it.below(2) as usize]);
         it.of_tenants(tenants, Job { cost, ..usual() }, 0.8)
     }),
+    ("feeds and pages", |it| {
+        [it.arrivals(feed(), 0.5), it.arrivals(Job { cost: 20, timeout: Some(3_000), ..page() }, 0.3)].concat()
+    }),
+    ("exports and pages", |it| {
+        let export =
+            Job { kind: "export", route: 1, cost: 800, responds_after: Some(1), wait: Some((10, 1)), is_stream: true, ..page() };
+        [it.arrivals(export, 0.4), it.arrivals(Job { cost: 20, timeout: Some(3_000), ..page() }, 0.3)].concat()
+    }),
+    ("impatient clients with a grace period", |it| it.arrivals(impatient(page()), 0.9)),
+    ("a mixture of requests", |it| {
+        let kinds = [("first", 0), ("second", 1), ("third", 2)].into_iter();
+        kinds
+            .flat_map(|(kind, route)| {
+                let timeout = [3_000, 10_000, 30_000][it.below(3) as usize];
+                let cost = [8, 20, 50, 150, 400][it.below(5) as usize];
+                // Round robin misses a shorter timeout.
+                let timeout = Some(timeout.max(cost * 20));
+                let part = [None, None, Some((cost / 4, 1)), Some((cost / 4, 500))][it.below(4) as usize];
+                let job = Job {
+                    kind,
+                    route,
+                    cost,
+                    timeout,
+                    wait: part,
+                    is_stream: part.is_some(),
+                    responds_after: part.and(Some(1)),
+                    ..page()
+                };
+                let load = 0.1 + 0.2 * it.uniform();
+                let jobs = it.arrivals(job, load).into_iter();
+                // A tenth of the clients leave within the time that their call would need alone.
+                jobs.map(|job| match it.below(10) {
+                    0 => Job { kind: DEPARTED, patience: Some(1 + it.below(cost)), ..impatient(job) },
+                    _ => job,
+                })
+                .collect::<Vec<_>>()
+            })
+            .collect()
+    }),
     ("a mixture", |it| {
         let deadline = [Some(3_000), Some(10_000), Some(30_000), None][it.below(4) as usize];
         let kinds = [("first", 0), ("second", 1), ("third", 2)].into_iter();
@@ -81,7 +121,7 @@ pub(super) const BELOW_CAPACITY: [Workload; 14] = [
 ];
 
 /// More work than the machine can serve. Jobs of the kind [`SPARED`] are to be served all the same.
-pub(super) const OVERLOADS: [Workload; 9] = [
+pub(super) const OVERLOADS: [Workload; 13] = [
     ("equal calls", |it| it.arrivals(usual(), 5.0)),
     ("impatient clients", |it| it.arrivals(Job { patience: Some(1_000), ..usual() }, 5.0)),
     ("a cheap route", |it| [it.arrivals(usual(), 10.0), it.arrivals(Job { route: 1, ..spared(1) }, 0.01)].concat()),
@@ -100,8 +140,24 @@ pub(super) const OVERLOADS: [Workload; 9] = [
         let (cheap, expensive) = (it.arrivals(Job { cost: 1, ..usual() }, 0.05), it.arrivals(usual(), 3.0));
         cheap.into_iter().chain(expensive).filter(|job| (job.cost == 1) == (job.at < 2_000)).collect()
     }),
+    ("impatient clients with a grace period", |it| it.arrivals(impatient(page()), 2.0)),
+    ("a cheap route beside a grace period", |it| {
+        [it.arrivals(impatient(page()), 5.0), it.arrivals(impatient(Job { kind: SPARED, route: 1, cost: 1, ..page() }), 0.01)]
+            .concat()
+    }),
+    ("pages beside feeds", |it| {
+        let feeds = it.arrivals(Job { kind: SPARED, cost: 60, ..feed() }, 0.2);
+        [it.arrivals(Job { cost: 10, timeout: Some(3_000), ..page() }, 2.0), feeds].concat()
+    }),
+    ("impatient clients beside feeds", |it| {
+        [it.arrivals(impatient(Job { cost: 10, ..page() }), 2.0), it.arrivals(Job { kind: SPARED, cost: 60, ..feed() }, 0.2)]
+            .concat()
+    }),
     ("an upstream", |it| it.arrivals(Job { cost: 29, wait: Some((1, 1_000)), ..usual() }, 2.0)),
 ];
+
+/// Jobs whose clients leave whatever the scheduler does.
+pub(super) const DEPARTED: &str = "departed";
 
 pub(super) const SPARED: &str = "spared";
 
