@@ -241,7 +241,7 @@ async fn load_handler(
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         run.stdout(stderr()).stderr(stderr())
     };
-    Ok(Arc::new(tenant.load_http(source).await?.with_settings(run).inline()))
+    Ok(Arc::new(tenant.load_http(source).await?.with_settings(run).with_wording(super::wording::WORDING).inline()))
 }
 
 /// A tenant keeps its prefix. The rest of the file may rely on the new one, so none of it can be applied.

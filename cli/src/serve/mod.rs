@@ -39,6 +39,7 @@ mod request_trace;
 mod routes;
 mod server;
 mod systemd;
+mod wording;
 
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
 ///

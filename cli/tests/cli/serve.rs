@@ -22,6 +22,7 @@ mod handlers;
 mod http_cache;
 mod migrations;
 mod outgoing;
+mod refusals;
 mod reloads;
 mod rollouts;
 mod signals_of_trouble;

@@ -53,6 +53,6 @@ fn reply(result: Result<Result<impl Display, String>, GuestError>) -> (StatusCod
     match result {
         Ok(Ok(value)) => (StatusCode::OK, format!("{value}\n")),
         Ok(Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")), // the plugin returned an error
-        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n")),   // it trapped, or exceeded a quota
+        Err(why) => (why.http_status(), format!("{why}\n")),                   // it was refused, trapped or timed out
     }
 }

@@ -20,11 +20,14 @@ pub struct SpentQuota {
     pub allowed: String,
     /// The time until the quota's next period. `None` for a quota on what is used at once.
     pub renews_in: Option<Duration>,
+    /// Whether the quota has refused a guest's call before that began. `GuestError::Quota` has no room for this, because programs
+    /// name all its fields.
+    pub(crate) is_before_call: bool,
 }
 
 impl fmt::Display for SpentQuota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { tenant, setting, allowed, renews_in } = self;
+        let Self { tenant, setting, allowed, renews_in, .. } = self;
         write!(f, "the tenant {tenant:?} would exceed its quota of {allowed} (`{setting}`): raise it, or ")?;
         match renews_in {
             Some(time) => write!(f, "wait for {}", show_time(Duration::from_secs(time.as_secs().saturating_add(1)))),

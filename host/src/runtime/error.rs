@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::StatusCode;
 use thiserror::Error as ThisError;
 use wasmtime::{ThrownException, Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
@@ -100,7 +101,11 @@ pub enum GuestError {
         why: String,
     },
     /// A quota of the guest's tenant refused the call, or ended it.
-    #[error("the guest {guest:?} was stopped: {quota}{}{message}", if message.is_empty() { "" } else { "; then: " })]
+    #[error(
+        "the guest {guest:?} {}: {quota}{}{message}",
+        if quota.is_before_call { "could not be started" } else { "was stopped" },
+        if message.is_empty() { "" } else { "; then: " }
+    )]
     Quota {
         /// The guest's name.
         guest: String,
@@ -109,8 +114,8 @@ pub enum GuestError {
         /// What ended a guest that was refused memory. Empty for other quotas.
         message: String,
     },
-    /// The guest's tenant was removed, or the runtime was shut down.
-    #[error("the guest {guest:?} was stopped: {why}")]
+    /// The guest's tenant was removed, or the runtime was shut down. That has refused the call, or ended it.
+    #[error("the guest {guest:?} can no longer run: {why}")]
     Closed {
         /// The guest's name.
         guest: String,
@@ -197,6 +202,63 @@ pub(crate) enum MemoryRefusal {
 }
 
 impl GuestError {
+    /// The status with which an HTTP server reports this error, as `bellwether serve` does.
+    ///
+    /// | status | errors |
+    /// | --- | --- |
+    /// | 429 | [`Quota`](Self::Quota) |
+    /// | 503 | [`Overloaded`](Self::Overloaded), [`NoRoom`](Self::NoRoom), [`Start`](Self::Start), [`Closed`](Self::Closed) |
+    /// | 504 | [`Deadline`](Self::Deadline), [`ProcessorTime`](Self::ProcessorTime) |
+    /// | 500 | all others |
+    ///
+    /// The error's text can contain what the guest has printed, so give it to the log and not to the client.
+    #[must_use]
+    pub fn http_status(&self) -> StatusCode {
+        match self {
+            Self::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::Overloaded { .. } | Self::NoRoom { .. } | Self::Start { .. } | Self::Closed { .. } => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::Deadline { .. } | Self::ProcessorTime { .. } => StatusCode::GATEWAY_TIMEOUT,
+            Self::Trapped { .. }
+            | Self::Memory { .. }
+            | Self::TooDeep { .. }
+            | Self::Withdrawn { .. }
+            | Self::Output { .. }
+            | Self::Directory { .. }
+            | Self::Platform { .. }
+            | Self::Exception { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+
+    /// The time for the header `Retry-After`, in whole seconds. Only the statuses 429 and 503 have one.
+    #[must_use]
+    pub fn retry_after(&self) -> Option<Duration> {
+        let seconds = match self {
+            Self::Quota { quota, .. } => quota.renews_in.unwrap_or_default().as_secs().saturating_add(1),
+            _ if self.http_status() == StatusCode::SERVICE_UNAVAILABLE => 1,
+            _ => return None,
+        };
+        Some(Duration::from_secs(seconds))
+    }
+
+    /// Whether the call has certainly not run, so that a retry cannot repeat its effects. A retry may fail in the same way.
+    ///
+    /// It is false for [`Closed`](Self::Closed) and [`Deadline`](Self::Deadline), which do not say whether the call had begun.
+    #[must_use]
+    #[doc(alias = "refused")]
+    pub fn is_safe_to_retry(&self) -> bool {
+        match self {
+            Self::Quota { quota, .. } => quota.is_before_call,
+            Self::Overloaded { .. }
+            | Self::NoRoom { .. }
+            | Self::Start { .. }
+            | Self::Directory { .. }
+            | Self::TooDeep { .. } => true,
+            _ => false,
+        }
+    }
+
     /// The guest's stack at the trap, one line for each frame; empty if unknown.
     #[must_use]
     pub fn backtrace(&self) -> &str {
@@ -214,6 +276,14 @@ impl GuestError {
 
     pub(super) fn quota(guest: &str, quota: Box<SpentQuota>) -> Self {
         Self::Quota { guest: guest.to_owned(), quota, message: String::new() }
+    }
+
+    /// Notes whether the call had begun, if the error can say that.
+    pub(super) fn with_call_begun(mut self, has_begun: bool) -> Self {
+        if let Self::Quota { quota, .. } = &mut self {
+            quota.is_before_call = !has_begun;
+        }
+        self
     }
 
     pub(super) fn start(guest: &str, why: impl Into<String>) -> Self {

@@ -16,10 +16,10 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
+use bellwether::GuestRun;
 use bellwether::config::Config;
 use bellwether::runtime::{Caller, Host, Plugin};
 use bellwether::wasmtime::component::HasSelf;
-use bellwether::{GuestError, GuestRun};
 use tokio::net::TcpListener;
 use tower::util::MapRequestLayer;
 
@@ -82,7 +82,7 @@ async fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A status from 500 tells the sender to try again.
+/// The status 429, or one from 500, tells the sender to try again.
 async fn deliver(
     State(connectors): State<Connectors>,
     Path(tenant): Path<String>,
@@ -96,8 +96,7 @@ async fn deliver(
         Ok(Ok(Outcome::Duplicate)) => return (StatusCode::OK, "duplicate"),
         Ok(Ok(Outcome::Rejected)) => return (StatusCode::UNAUTHORIZED, "rejected"),
         Ok(Err(why)) => (StatusCode::BAD_GATEWAY, why),
-        Err(why @ GuestError::Deadline { .. }) => (StatusCode::GATEWAY_TIMEOUT, why.to_string()),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+        Err(why) => (why.http_status(), why.to_string()),
     };
     // The sender is a stranger, so only the log has the reason.
     eprintln!("a delivery for {tenant} has failed: {why}");

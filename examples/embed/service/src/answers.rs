@@ -2,7 +2,9 @@
 //!
 //! Each variant of bellwether's error has one status code.
 
-use axum::http::{HeaderValue, StatusCode, header};
+use std::time::Duration;
+
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::Error;
 
@@ -11,16 +13,21 @@ use bellwether::Error;
 pub(crate) struct Failure {
     status: StatusCode,
     text: String,
+    retry_after: Option<Duration>,
 }
 
 impl Failure {
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self { status, text: text.into() }
+        Self { status, text: text.into(), retry_after: None }
+    }
+
+    pub(crate) fn retry_after(self, retry_after: Option<Duration>) -> Self {
+        Self { retry_after, ..self }
     }
 
     /// A request that is worth retrying soon.
     pub(crate) fn busy(text: &str) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, text)
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, text).retry_after(Some(Duration::from_secs(1)))
     }
 
     /// An error of this service. The details go to the log, not to the client.
@@ -49,10 +56,9 @@ impl From<Error> for Failure {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let retry = self.status == StatusCode::SERVICE_UNAVAILABLE;
         let mut response = (self.status, format!("{}\n", self.text)).into_response();
-        if retry {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        if let Some(time) = self.retry_after {
+            response.headers_mut().insert(header::RETRY_AFTER, time.as_secs().into());
         }
         response
     }

@@ -51,9 +51,9 @@ pub(crate) async fn run(State(service): State<Service>, Json(request): Json<Requ
 
 impl From<GuestError> for Failure {
     fn from(error: GuestError) -> Self {
-        match error {
-            GuestError::Deadline { .. } => Self::new(StatusCode::GATEWAY_TIMEOUT, error.to_string()),
-            _ => Self::internal(format!("{error}\n{}", error.backtrace())),
-        }
+        // The error can contain what the guest has printed, so only the log has it.
+        eprintln!("{error}\n{}", error.backtrace());
+        let text = if error.is_safe_to_retry() { "the guest has not run" } else { "the guest failed" };
+        Self::new(error.http_status(), text).retry_after(error.retry_after())
     }
 }

@@ -103,7 +103,7 @@ impl Loaded {
             may_hold_locks: holds_locks,
             refusal: overload.map(Overload::in_scheduler),
         };
-        let running = RunningCall { work, call, account: Arc::clone(self.account()) }.instrument(span);
+        let running = RunningCall { work, call, account: Arc::clone(self.account()), has_begun: false }.instrument(span);
         let run = Run::new(Box::pin(running), treatment, Arc::clone(&self.placement), self.tenant.runtime.ending_guests.clone());
         Supervisor { guest: &self.name, deadline, account: Some(self.account()), is_measured }.watch(run)
     }
@@ -115,6 +115,7 @@ struct RunningCall<R> {
     /// Dropped after the instance, whose releases are then under way.
     call: Call,
     account: Arc<Account>,
+    has_begun: bool,
 }
 
 /// The instance still has its requests at this time. [`GuestError::Deadline`] has no room for them, because programs name all its
@@ -140,10 +141,12 @@ impl<R> Future for RunningCall<R> {
     type Output = Result<Returned<R>, GuestError>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { work, call: Call { context, .. }, account } = self.get_mut();
+        let Self { work, call: Call { context, .. }, account, has_begun } = self.get_mut();
         let check_open = || account.check_open().map_err(|why| GuestError::closed(context.caller.guest(), why));
         check_open()?;
-        account.check_processor_time().map_err(|quota| GuestError::quota(context.caller.guest(), quota))?;
+        let spent = |quota| GuestError::quota(context.caller.guest(), quota).with_call_begun(*has_begun);
+        account.check_processor_time().map_err(spent)?;
+        *has_begun = true;
         let _measured = account.measure();
         // A removal during the poll is also the cause of a trap.
         let end = context.compute(|| work.as_mut().poll(cx))?.map_err(|why| check_open().err().unwrap_or(why));

@@ -118,7 +118,10 @@ impl Refusal {
 
     pub(super) fn calls(guest: &str, account: &Account) -> Self {
         let allowed = format!("{} calls", account.quotas().calls.unwrap_or(0));
-        Self { reason: Reason::Calls, error: GuestError::quota(guest, account.refusal("calls", allowed, None)) }
+        Self {
+            reason: Reason::Calls,
+            error: GuestError::quota(guest, account.refusal("calls", allowed, None)).with_call_begun(false),
+        }
     }
 
     pub(super) fn reserve_instances(guest: &str) -> Self {
@@ -131,7 +134,7 @@ impl Refusal {
     }
 
     pub(super) fn processor_time(guest: &str, quota: Box<SpentQuota>) -> Self {
-        Self { reason: Reason::ProcessorTime, error: GuestError::quota(guest, quota) }
+        Self { reason: Reason::ProcessorTime, error: GuestError::quota(guest, quota).with_call_begun(false) }
     }
 
     pub(super) fn depth(guest: &str, max: usize) -> Self {

@@ -82,7 +82,12 @@ async fn go_on(mut handler: Handler, awaited: Option<AwaitedHead>, progress: Arc
         },
         why = too_late => why,
     };
-    tracing::warn!(tenant = guest.0.loaded.account().label(), guest = guest.name(), "after its client had left: {why}");
+    tracing::warn!(
+        tenant = guest.0.loaded.account().label(),
+        guest = guest.name(),
+        "after its client had left: {}",
+        guest.worded(why)
+    );
 }
 
 /// Only the first one of a guest is logged, because clients leave all the time.

@@ -122,7 +122,7 @@ impl Instance {
             tracing::warn!(guest = &*loaded.name, "a handler failed. The last error that it got from a lock or cache is: {why}");
         }
         // Other faults of a start are those of the guest, and would occur again.
-        loaded.error(host, why, self.exports.is_some() || !is_shortage(why))
+        loaded.error(host, why, self.exports.is_some() || !is_shortage(why)).with_call_begun(self.exports.is_some())
     }
 }
 

@@ -20,6 +20,7 @@
 
 use std::convert::Infallible;
 use std::error::Error as StdError;
+use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -100,6 +101,8 @@ struct Shared {
     departed: TaskTracker,
     pool: Arc<Pool<Box<Instance>>>,
     is_inline: bool,
+    /// Words of the library in the log, and what replaces them.
+    wording: &'static [(&'static str, &'static str)],
     has_logged_cancellation: Arc<AtomicBool>,
 }
 
@@ -149,6 +152,7 @@ impl HttpGuest {
             departed: TaskTracker::new(),
             pool,
             is_inline: false,
+            wording: &[],
             has_logged_cancellation: Arc::default(),
         }))
     }
@@ -197,6 +201,18 @@ impl HttpGuest {
     #[must_use]
     pub fn inline(&self) -> Self {
         Self(Arc::new(Shared { is_inline: true, ..Shared::clone(&self.0) }))
+    }
+
+    /// The same handler, whose log has the second text of each pair in place of the first. So `serve` names its own options, and not
+    /// the library's settings. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_wording(&self, wording: &'static [(&'static str, &'static str)]) -> Self {
+        Self(Arc::new(Shared { wording, ..Shared::clone(&self.0) }))
+    }
+
+    fn worded(&self, text: String) -> String {
+        self.0.wording.iter().fold(text, |text, (words, replacement)| text.replace(words, replacement))
     }
 
     /// The policy with which it was loaded. [`Tenant::current_policy`] has later changes.
@@ -259,8 +275,8 @@ impl HttpGuest {
                 }
                 response
             }
-            Err(failure) => {
-                tracing::warn!(tenant, guest, status = failure.status.as_u16(), "{}", failure.why);
+            Err(mut failure) => {
+                tracing::warn!(tenant, guest, status = failure.status.as_u16(), "{}", self.worded(take(&mut failure.why)));
                 spans::fail(&span, failure.error.as_ref().map_or(failure.status.as_str(), |why| why.error_type()));
                 failure.into_response()
             }
@@ -326,9 +342,10 @@ impl HttpGuest {
             Ok(Err(oneshot::Canceled)) => {
                 handler.end().await.and_then(Result::err).map_or_else(without_response, |why| failed(&why))
             }
-            Err(_) if progress.waits_for_client.load(Relaxed) => {
-                Failure::new(StatusCode::REQUEST_TIMEOUT, format!("the client sent no part of its request for {limit:?}"))
-            }
+            Err(_) if progress.waits_for_client.load(Relaxed) => Failure::new(
+                StatusCode::REQUEST_TIMEOUT,
+                format!("the client sent no part of its request for {limit:?} (`http_response`)"),
+            ),
             Err(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, late_response(*limit)),
         })
     }
@@ -375,7 +392,7 @@ async fn in_time<T>(
 }
 
 fn late_response(limit: Duration) -> String {
-    format!("the handler did not respond within {limit:?}: to give it longer, raise `--timeout` or `http_response`")
+    format!("the handler did not respond within {limit:?}: to give it longer, raise `http_response`")
 }
 
 /// Finds the handler of a component. An error says why it has none.
@@ -402,7 +419,7 @@ fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Failure> {
     let scheme = request.extensions().get::<Scheme>();
     if request.uri().authority().is_none() || scheme.is_some() {
         let scheme = scheme.cloned().unwrap_or(Scheme::HTTP);
-        let mut uri = std::mem::take(request.uri_mut()).into_parts();
+        let mut uri = take(request.uri_mut()).into_parts();
         if uri.authority.is_none() {
             let host = request.headers().get(header::HOST).ok_or_else(|| refuse("the request has no `Host`"))?;
             uri.authority = Authority::try_from(host.as_bytes()).ok();
@@ -417,24 +434,24 @@ fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Failure> {
 }
 
 fn too_large(max: u64) -> Failure {
-    Failure::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body of the request is over {max} bytes"))
+    Failure::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body of the request is over {max} bytes (`http_body`)"))
 }
 
-fn refused(Refusal { reason, error }: Refusal, _departed: usize) -> Failure {
+/// `departed` is the number of requests in their grace period.
+fn refused(Refusal { reason, error }: Refusal, departed: usize) -> Failure {
+    if reason != Reason::HttpConcurrency {
+        return failed(&error);
+    }
     // This limit is the handler's own, so its response has no error of a guest.
-    Failure { error: (reason != Reason::HttpConcurrency).then(|| error.clone()), ..failed(&error) }
+    Failure { error: None, why: format!("{error}; {departed} of them have lost their client"), ..failed(&error) }
 }
 
 fn failed(why: &GuestError) -> Failure {
-    let status = match why {
-        GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => StatusCode::GATEWAY_TIMEOUT,
-        GuestError::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
-        GuestError::Closed { .. } | GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Overloaded { .. } => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
-    };
-    Failure { error: Some(why.clone()), ..Failure::new(status, why.to_string()) }
+    Failure {
+        error: Some(Box::new(why.clone())),
+        retry_after: why.retry_after(),
+        ..Failure::new(why.http_status(), why.to_string())
+    }
 }
 
 /// Why a request has no response of the handler.
@@ -442,12 +459,13 @@ fn failed(why: &GuestError) -> Failure {
 struct Failure {
     status: StatusCode,
     why: String,
-    error: Option<GuestError>,
+    error: Option<Box<GuestError>>,
+    retry_after: Option<Duration>,
 }
 
 impl Failure {
     fn new(status: StatusCode, why: impl Into<String>) -> Self {
-        Self { status, why: why.into(), error: None }
+        Self { status, why: why.into(), error: None, retry_after: None }
     }
 
     /// The client learns only the status: the reason can contain what is not meant for it.
@@ -455,17 +473,13 @@ impl Failure {
         let text = self.status.canonical_reason().unwrap_or_default();
         let mut response = Response::new(ResponseBody::of_host(Full::from(format!("{text}\n"))));
         *response.status_mut() = self.status;
-        if let Some(GuestError::Quota { quota, .. }) = &self.error {
-            let seconds = quota.renews_in.unwrap_or_default().as_secs().saturating_add(1);
-            response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+        if let Some(time) = self.retry_after {
+            response.headers_mut().insert(header::RETRY_AFTER, time.as_secs().into());
         }
         if let Some(error) = self.error {
-            response.extensions_mut().insert(error);
+            response.extensions_mut().insert(*error);
         }
         response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("text/plain"));
-        if self.status == StatusCode::SERVICE_UNAVAILABLE {
-            response.headers_mut().insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
-        }
         response
     }
 }

@@ -134,7 +134,7 @@ impl Loaded {
         let mut store = at_home(|| GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code))?;
         GuestMeter::admit(&mut store, GuestState::meter, code.component.footprint).map_err(|refusal| {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
-            GuestError::of_trap(guest, &why, Some(refusal), "")
+            GuestError::of_trap(guest, &why, Some(refusal), "").with_call_begun(false)
         })?;
         if code.component.footprint.has_objects {
             let spare = GuestState::meter(store.data_mut()).spare_memory(self.account().usage().memory);
@@ -155,7 +155,7 @@ impl Loaded {
         let explained = state.meter.explain(why);
         let (why, refusal) = (explained.as_ref().unwrap_or(why), state.meter.refusal());
         let mut error = if started || refusal.is_some() || why.is::<I32Exit>() || why.is::<PlatformError>() {
-            GuestError::of_trap(&self.name, why, refusal, &state.printed.last_errors())
+            GuestError::of_trap(&self.name, why, refusal, &state.printed.last_errors()).with_call_begun(started)
         } else {
             GuestError::start(&self.name, format!("{why:#}"))
         };

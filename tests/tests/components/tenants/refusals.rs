@@ -40,7 +40,26 @@ async fn refusal_counts_its_reason_for_every_kind_of_guest_of_an_unlisted_tenant
             ends = refused => ends,
         };
         assert!(matches!(ends, [Err(GuestError::Quota { .. }), Err(GuestError::Start { .. })]), "{kind:?}: {ends:?}");
+        let ends = ends.map(Result::unwrap_err);
+        assert_eq!(ends.each_ref().map(|why| why.http_status().as_u16()), [429, 503]);
+        for why in ends {
+            assert!(why.is_safe_to_retry() && why.retry_after().is_some() && !why.to_string().contains("stopped"), "{why}");
+        }
         assert_eq!(reasons(&recorder), ["calls 1", "reserve_instances 1"], "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn quota_that_ends_a_call_is_not_safe_to_retry_and_its_next_refusal_is() {
+    let runtime = runtime().await;
+    for kind in KINDS {
+        let policy = with_quotas(|quotas| quotas.processor_time(Duration::from_millis(300), DAY));
+        let guest = kind.load(&unlisted(&runtime, policy)).await.unwrap();
+        let ended = guest.call(&format!("compute {}", u64::MAX)).await.unwrap_err();
+        let refused = guest.call("nothing").await.unwrap_err();
+        assert!(!ended.is_safe_to_retry() && ended.to_string().contains("was stopped"), "{kind:?}: {ended}");
+        assert!(refused.is_safe_to_retry() && refused.to_string().contains("could not be started"), "{kind:?}: {refused}");
+        assert!(refused.http_status() == 429 && refused.retry_after() > Some(DAY / 2), "{kind:?}: {refused}");
     }
 }
 

@@ -267,7 +267,7 @@ impl Queue {
         let urgent = place.filter(|_| call.terms.is_urgent).map(Urgency::Awaited);
         let is_streaming =
             call.terms.client == Client::Receives && call.terms.is_open_ended() && !self.may_lose_client(call, now);
-        let since_pause = call.used_at_pause.filter(|_| is_streaming).map(|before| call.used - before);
+        let since_pause = call.used_at_pause.filter(|_| is_streaming).map(|before| call.used.saturating_sub(before));
         let need = since_pause.unwrap_or_else(|| costs.map_or(MOMENT, |costs| costs.mean).max(call.used));
         // A deadline is at risk if rotation would take half of it. The other half is for the line.
         let fits = call.queued(now) + need.mul_f64(self.stretch) < self.time(call, now).unwrap_or(PATIENCE) / 2;

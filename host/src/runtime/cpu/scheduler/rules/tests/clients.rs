@@ -124,10 +124,10 @@ fn abandoned_calls_together_delay_a_client_less_than_one_call_in_round_robin() {
         let client = Job { at: 8_000, cost: capacity.min(100) * 2, ..page() };
         let time = |is_round_robin, others| {
             let outcomes = Machine { quota, is_round_robin, ..Machine::default() }.run(abandoned.times(others).chain([client]));
-            outcomes.iter().find(|it| it.end == End::Served).map(|it| it.at - it.job.at).unwrap()
+            outcomes.iter().find(|it| it.end == End::Served).map(|it| it.at - it.job.at)
         };
         let (ours, reference) = (time(false, 30), time(true, if quota.is_none() { 3 } else { 1 }));
-        assert!(ours <= reference, "{quota:?}: {ours}, {reference}");
+        assert!(ours.is_some() && ours <= reference, "{quota:?}: {ours:?}, {reference:?}");
     }
 }
 
