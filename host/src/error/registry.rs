@@ -60,7 +60,10 @@ pub enum RegistryFault {
     #[error("is refused by its registry ({0}): check the reference, and the credentials for that registry")]
     Refused(String),
     /// No connection could be made, or it broke, or the registry is overloaded.
-    #[error("cannot be transferred now ({0}): check the registry and try again; a pinned component starts from the cache")]
+    #[error(
+        "cannot be transferred now ({0}): check the {culprit} and try again; a pinned component starts from the cache",
+        culprit = if .0.contains(Self::PROXY_IS_DOWN) { "proxy" } else { "registry" }
+    )]
     Unreachable(String),
     /// The transfer took longer than its limit.
     #[error("was not transferred within {}: try again, or raise `transfer_time`", show_time(*.0))]
@@ -71,6 +74,9 @@ pub enum RegistryFault {
 }
 
 impl RegistryFault {
+    /// Marks the text of [`Self::Unreachable`]. A variant of its own would escape the programs that match on that one.
+    pub(crate) const PROXY_IS_DOWN: &str = "no connection to the proxy";
+
     /// Whether the load is worth retrying after a pause.
     #[must_use]
     pub fn is_transient(&self) -> bool {

@@ -58,6 +58,13 @@ pub(super) struct Response {
     inner: http::Response<Incoming>,
 }
 
+/// A request that got no response.
+pub(super) struct Unanswered {
+    pub(super) fault: RegistryFault,
+    /// Whether its connection has ended before the response. Another connection may work.
+    pub(super) is_cut_off: bool,
+}
+
 impl Client {
     pub(super) fn new(tls: ClientConfig, proxies: Matcher) -> Self {
         let (tls, proxies) = (Arc::new(tls), Arc::new(proxies));
@@ -67,10 +74,16 @@ impl Client {
     }
 
     /// Follows no redirect.
-    pub(super) async fn send(&self, request: &Request) -> Result<Response, RegistryFault> {
-        let message = self.message(request).ok_or_else(|| faults::misbehaves("it names a malformed address"))?;
-        let inner = self.pool.request(message).await.map_err(|why| faults::of_connection(&why, &request.url))?;
-        Ok(Response { url: request.url.clone(), inner })
+    pub(super) async fn send(&self, request: &Request) -> Result<Response, Unanswered> {
+        let malformed = || Unanswered { fault: faults::misbehaves("it names a malformed address"), is_cut_off: false };
+        let (message, url) = (self.message(request).ok_or_else(malformed)?, &request.url);
+        let proxy = self.proxies.intercept(message.uri());
+        let inner = self.pool.request(message).await.map_err(|why| Unanswered {
+            fault: proxy
+                .map_or_else(|| faults::of_connection(&why, url), |it| faults::of_proxied_connection(&why, url, it.uri())),
+            is_cut_off: !why.is_connect() && faults::is_cut_off(&why),
+        })?;
+        Ok(Response { url: url.clone(), inner })
     }
 
     fn message(&self, Request { method, url, headers, body }: &Request) -> Option<http::Request<Full<Bytes>>> {
@@ -283,6 +296,21 @@ mod tests {
             let has = |wanted| head.iter().any(|line| line.eq_ignore_ascii_case(wanted));
             assert!(head[0] == first && has("proxy-authorization: Basic YTpi"), "{head:?}");
             assert_eq!(has("authorization: Basic Yzpk"), scheme == "http", "{head:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn proxy_that_is_down_is_named_in_place_of_the_registry() {
+        // A socket that does not listen keeps its port from other programs.
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let proxy = closed.local_addr().unwrap();
+        for url in ["http://registry.test/", "https://registry.test/"] {
+            let client = client(Matcher::builder().all(format!("http://ann:secret@{proxy}")).build_lossy());
+            let Unanswered { fault, is_cut_off } = client.send(&get(url)).await.err().unwrap();
+            let text = fault.to_string();
+            assert!(text.contains(&format!("the proxy {proxy}")) && fault.is_transient() && !is_cut_off, "{text}");
+            assert!(!text.contains("registry") && !text.contains("secret"), "{text}");
         }
     }
 

@@ -2,8 +2,9 @@
 
 use std::error::Error as StdError;
 use std::fmt::Display;
+use std::io::ErrorKind;
 
-use http::StatusCode;
+use http::{StatusCode, Uri};
 use serde_json::Value;
 use url::Url;
 
@@ -65,6 +66,25 @@ pub(super) fn of_connection(error: &(dyn StdError + 'static), url: &Url) -> Regi
         Some(_) => failed(text, "check that host's certificate, and those of the system or of SSL_CERT_FILE"),
         None => RegistryFault::Unreachable(text),
     }
+}
+
+/// The same for a request through a proxy. The client connects only to the proxy, so a failure to connect is the proxy's.
+pub(super) fn of_proxied_connection(error: &(dyn StdError + 'static), url: &Url, proxy: &Uri) -> RegistryFault {
+    // hyper-util has no public type for these.
+    if !causes(error).any(|cause| matches!(cause.to_string().as_str(), "tcp connect error" | "dns error")) {
+        return of_connection(error, url);
+    }
+    let port = proxy.port().map(|port| format!(":{port}")).unwrap_or_default();
+    let name = shortened(proxy.host().unwrap_or_default());
+    RegistryFault::Unreachable(format!("{} {name}{port}: {}", RegistryFault::PROXY_IS_DOWN, root_cause(error)))
+}
+
+/// Whether a connection has ended before the response, as a kept one does when the server closes it.
+pub(super) fn is_cut_off(error: &(dyn StdError + 'static)) -> bool {
+    causes(error).any(|cause| match cause.downcast_ref::<std::io::Error>() {
+        Some(why) => matches!(why.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof),
+        None => cause.downcast_ref::<hyper::Error>().is_some_and(|why| why.is_incomplete_message() || why.is_canceled()),
+    })
 }
 
 /// With its port.

@@ -85,7 +85,15 @@ impl Transport {
     async fn send_with_retries(&self, request: &Request) -> Result<Response, RegistryFault> {
         let mut retries = 0;
         loop {
-            let response = self.client.send(request).await?;
+            let response = match self.client.send(request).await {
+                Ok(response) => response,
+                Err(unanswered) if unanswered.is_cut_off && retries < MAX_RETRIES => {
+                    tokio::time::sleep(FIRST_PAUSE * (1 << retries)).await;
+                    retries += 1;
+                    continue;
+                }
+                Err(unanswered) => return Err(unanswered.fault),
+            };
             if !faults::is_busy(response.status()) {
                 return Ok(response);
             }

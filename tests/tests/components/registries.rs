@@ -126,7 +126,7 @@ struct Mock {
 }
 
 impl Mock {
-    /// `answer` gets the head of a request, and returns the whole response. Connections stay open.
+    /// `answer` gets the head of a request, and returns the whole response. Connections stay open, unless that is empty.
     fn start(answer: impl Fn(&str) -> Vec<u8> + Send + 'static) -> Self {
         let (listener, requests) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<Mutex<Vec<String>>>::default());
         let mock = Self { host: listener.local_addr().unwrap().to_string(), requests: Arc::clone(&requests) };
@@ -137,8 +137,9 @@ impl Mock {
                 let head = lines.collect::<Vec<_>>().join("\n").to_lowercase();
                 requests.lock().unwrap().push(head.clone());
                 // A client that refuses the response does not read all of it.
-                let _ = stream.write_all(&answer(&head));
-                open.push(stream);
+                let answer = answer(&head);
+                let _ = stream.write_all(&answer);
+                open.extend((!answer.is_empty()).then_some(stream));
             }
         });
         mock
@@ -200,6 +201,20 @@ async fn pull_ignores_the_urls_of_a_layer() {
     let tenant = shop(builder(Registries::default().allow_unlisted(true))).await;
     assert_eq!(fault(&tenant, registry.app()).await, RegistryFault::NotFound);
     assert!(foreign.requests().is_empty());
+}
+
+#[tokio::test]
+async fn pull_asks_again_if_its_connection_is_closed() {
+    let (tenant, has_closed) = (shop(builder(Registries::default().allow_unlisted(true))).await, std::sync::Once::new());
+    let registry = Mock::start(move |head| {
+        let mut answer = if head.contains("/blobs/") { response("200 OK", &program(1)) } else { manifest(&[]) };
+        if head.contains("/blobs/") {
+            has_closed.call_once(|| answer.clear());
+        }
+        answer
+    });
+    tenant.load(registry.app()).await.unwrap();
+    assert_eq!(registry.requests().iter().filter(|head| head.contains("/blobs/")).count(), 2);
 }
 
 #[tokio::test]

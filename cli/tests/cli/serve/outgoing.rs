@@ -14,6 +14,11 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
 use super::*;
 
+mod four_ways;
+
+/// The streams that the backend allows for a connection of HTTP/2.
+const STREAMS: u32 = 4;
+
 /// A server that tells what it got, with and without TLS.
 struct Backend {
     plain: String,
@@ -24,6 +29,14 @@ struct Backend {
 
 impl Backend {
     fn start() -> Self {
+        Self::with(tell)
+    }
+
+    fn with<F, B>(answer: fn(http::Request<Incoming>) -> F) -> Self
+    where
+        F: Future<Output = Result<http::Response<B>, h2::Error>> + Send + 'static,
+        B: http_body::Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
+    {
         // As `openssl req -x509` makes it.
         let (signing_key, mut own) =
             (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
@@ -43,8 +56,9 @@ impl Backend {
             let address = listener.local_addr().unwrap().to_string();
             runtime.spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
-                    let (tls, server, service) =
-                        (tls.clone(), auto::Builder::new(TokioExecutor::new()), hyper::service::service_fn(tell));
+                    let (tls, mut server, service) =
+                        (tls.clone(), auto::Builder::new(TokioExecutor::new()), hyper::service::service_fn(answer));
+                    server.http2().max_concurrent_streams(STREAMS);
                     tokio::spawn(async move {
                         match tls {
                             None => server.serve_connection(TokioIo::new(stream), service).await,

@@ -56,6 +56,8 @@ mod other_hosts {
     });
 }
 
+mod relay;
+
 struct Handler;
 
 static SERVED: AtomicU32 = AtomicU32::new(0);
@@ -121,6 +123,7 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
             ["fetch", scheme, authority, path] => {
                 respond(out, fetch(&request, scheme, authority, path).unwrap_or_else(|why| format!("{why:?}")).as_bytes());
             }
+            ["relay"] => respond(out, relay::relay(&request.headers()).unwrap_or_else(|why| format!("{why:?}")).as_bytes()),
             ["config", name] => {
                 respond(
                     out,
@@ -205,12 +208,15 @@ fn fetch(asked: &IncomingRequest, scheme: &str, authority: &str, path: &str) -> 
     drop(stream);
     let _ = OutgoingBody::finish(body, None);
     sent.subscribe().block();
-    let body = sent.get().unwrap().unwrap()?.consume().unwrap();
+    Ok(String::from_utf8(read_reply(&sent.get().unwrap().unwrap()?.consume().unwrap())?).unwrap())
+}
+
+fn read_reply(body: &IncomingBody) -> Result<Vec<u8>, ErrorCode> {
     let (stream, mut bytes) = (body.stream().unwrap(), Vec::new());
     loop {
         match stream.blocking_read(4096) {
             Ok(more) => bytes.extend(more),
-            Err(StreamError::Closed) => return Ok(String::from_utf8(bytes).unwrap()),
+            Err(StreamError::Closed) => return Ok(bytes),
             Err(StreamError::LastOperationFailed(why)) => {
                 return Err(http_error_code(&why).unwrap_or_else(|| ErrorCode::InternalError(Some(why.to_debug_string()))));
             }

@@ -10,6 +10,8 @@ use wasip3::http::client;
 use wasip3::http::types::{ErrorCode, Fields, Request, RequestOptions, Response, Scheme};
 use wasip3::{wit_bindgen, wit_future, wit_stream};
 
+mod relay;
+
 struct Handler;
 
 static SERVED: AtomicU32 = AtomicU32::new(0);
@@ -73,6 +75,9 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 Ok(respond(200, body.collect().await))
             }
             // Ends the whole instance after the response.
+            ["relay"] => {
+                Ok(respond(200, relay::relay(&request.get_headers()).await.unwrap_or_else(|why| format!("{why:?}")).into()))
+            }
             ["exit-later", size] => {
                 let (mut body, contents) = wit_stream::new();
                 let (_no_trailers, trailers) = wit_future::new(|| Ok(None));

@@ -4,10 +4,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
-use http::uri::Scheme;
+use http::uri::{Authority, Scheme};
 use http::{HeaderValue, Uri};
-use hyper_rustls::HttpsConnector;
+use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
@@ -20,24 +21,64 @@ use super::connect_timeout::TimedConnector;
 use super::open_request::REQUEST_BYTES;
 use super::resolver::{LookUp, Resolver, look_up};
 use super::socket::Socket;
+use super::streams::{LimitReader, POOLS, Stream, Streams};
 use super::{PlatformLayer, TraceHeaders};
 use crate::account::{Account, Holding, charged};
 use crate::runtime::allowed_host::Reach;
 use crate::util::lock;
+use crate::util::weak_map::WeakMap;
 
 /// The most unused connections of a tenant to one host.
 const IDLE_CONNECTIONS: usize = 128;
 
-type TlsConnector = TimedConnector<HttpsConnector<Connector>>;
+/// After this silence, a connection of HTTP/2 with open requests gets a ping. It is closed if the answer takes over 20 s.
+const PING_AFTER: Duration = Duration::from_secs(30);
 
-pub(super) type Pool = Client<TlsConnector, WasiBody>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The two ways to send a request.
+pub(super) type Pool = Client<TimedConnector<TlsConnector>, WasiBody>;
+
+/// The ways to send a request.
 #[derive(Debug)]
 pub(super) struct Pools {
-    pub(super) shared: Pool,
+    account: Arc<Account>,
+    connector: TlsConnector,
+    /// Only servers of HTTP/2 with many requests need more than the first.
+    shared: [OnceLock<Pool>; POOLS],
+    single_use: OnceLock<Pool>,
+}
+
+impl Pools {
+    /// The pool that has room for a request to this target, and the stream that the request takes there.
+    pub(super) fn choose(&self, target: &Uri) -> (&Pool, Option<Stream>) {
+        match self.connector.streams(target).map(Streams::open) {
+            None => (self.shared(0), None),
+            Some(Some(stream)) => (self.shared(stream.pool), Some(stream)),
+            Some(None) => (self.single_use(), None),
+        }
+    }
+
+    pub(super) fn shared(&self, number: usize) -> &Pool {
+        self.shared[number].get_or_init(|| self.new_pool(IDLE_CONNECTIONS))
+    }
+
     /// Keeps no connection. A server that has closed one idle connection has often closed the others too.
-    pub(super) single_use: Pool,
+    pub(super) fn single_use(&self) -> &Pool {
+        self.single_use.get_or_init(|| self.new_pool(0))
+    }
+
+    fn new_pool(&self, idle_connections: usize) -> Pool {
+        Client::builder(TenantExecutor(Arc::clone(&self.account)))
+            .timer(TokioTimer::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(Duration::from_secs(30))
+            .pool_max_idle_per_host(idle_connections)
+            .http2_keep_alive_interval(PING_AFTER)
+            .http2_initial_stream_window_size(REQUEST_BYTES)
+            // Replies that one call does not read must not use up the window of the tenant's other calls.
+            .http2_initial_connection_window_size(1 << 30)
+            .build(TimedConnector(self.connector.clone()))
+    }
 }
 
 /// The connections of one tenant. A server limits the streams of a connection, so a tenant could block others on a shared one.
@@ -62,18 +103,10 @@ impl Connections {
             return Some(Arc::clone(pools));
         }
         let connector = Connector { resolver: Resolver::new(reach, client.look_up), proxies: Arc::clone(&client.proxies) };
-        let connector = TimedConnector(HttpsConnector::from((connector, Arc::clone(tls))));
-        let pool = |idle_connections| {
-            Client::builder(TenantExecutor(Arc::clone(&self.account)))
-                .pool_timer(TokioTimer::new())
-                .pool_idle_timeout(Duration::from_secs(30))
-                .pool_max_idle_per_host(idle_connections)
-                .http2_initial_stream_window_size(REQUEST_BYTES)
-                // Replies that one call does not read must not use up the window of the tenant's other calls.
-                .http2_initial_connection_window_size(1 << 30)
-                .build(connector.clone())
-        };
-        let pools = Arc::clone(kept.insert(Arc::new(Pools { shared: pool(IDLE_CONNECTIONS), single_use: pool(0) })));
+        let connector = TlsConnector { https: HttpsConnector::from((connector, Arc::clone(tls))), servers: Arc::default() };
+        let pools =
+            Pools { account: Arc::clone(&self.account), connector, shared: Default::default(), single_use: OnceLock::new() };
+        let pools = Arc::clone(kept.insert(Arc::new(pools)));
         drop(all);
         self.account.hold(self);
         Some(pools)
@@ -139,6 +172,35 @@ fn tls() -> Option<Arc<rustls::ClientConfig>> {
 #[error("the proxy {0} is not supported: name one with http://, which also carries HTTPS")]
 pub(super) struct UnsupportedProxy(Uri);
 
+/// Adds TLS to a connection, and learns how many streams its server allows.
+#[derive(Debug, Clone)]
+pub(super) struct TlsConnector {
+    https: HttpsConnector<Connector>,
+    servers: Arc<WeakMap<Authority, Streams>>,
+}
+
+impl TlsConnector {
+    /// `None` without TLS, which HTTP/2 needs here.
+    fn streams(&self, target: &Uri) -> Option<Arc<Streams>> {
+        Some(self.servers.join(target.authority().filter(|_| target.scheme() == Some(&Scheme::HTTPS))?.clone()))
+    }
+}
+
+impl Service<Uri> for TlsConnector {
+    type Response = TokioIo<LimitReader<TokioIo<MaybeHttpsStream<TokioIo<Socket>>>>>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        self.https.poll_ready(cx)
+    }
+
+    fn call(&mut self, target: Uri) -> Self::Future {
+        let streams = self.streams(&target).unwrap_or_default();
+        Box::pin(self.https.call(target).map_ok(|stream| TokioIo::new(LimitReader::new(TokioIo::new(stream), streams))))
+    }
+}
+
 /// Connects to a host, or to the proxy for it.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
@@ -148,7 +210,7 @@ pub(super) struct Connector {
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<Socket>;
-    type Error = Box<dyn std::error::Error + Send + Sync>;
+    type Error = BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {

@@ -86,7 +86,7 @@ mod tests {
         let sent = send(pools.clone(), request(), options, Arc::default()).await;
         assert!(matches!(sent, Err(Error::ConnectionTimeout)) && began.elapsed() >= 10 * WITHOUT_REQUEST);
 
-        let mut left_behind = pools.shared.request(request());
+        let mut left_behind = pools.shared(0).request(request());
         with_attempts(timeout(2 * WITHOUT_REQUEST, &mut left_behind)).await.unwrap_err();
         let why = timeout(2 * WITHOUT_REQUEST, left_behind).await.unwrap().unwrap_err();
         assert!(matches!(failure::code(&why), Error::ConnectionTimeout), "{why:?}");

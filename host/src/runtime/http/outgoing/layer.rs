@@ -134,6 +134,7 @@ impl PlatformLayer {
             response = open.while_allowed((*self.0)(request)) => response?,
             () = silence => return Err(OutgoingError::ConnectionReadTimeout),
         };
+        upload.on_response(&response);
         if let Some(arrival) = response.extensions().get::<Arrival>() {
             arrival.report_to(open);
         }

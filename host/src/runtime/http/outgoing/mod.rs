@@ -4,8 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION};
+use http::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION, TRANSFER_ENCODING};
 use http::{Method, Request, Response, Uri};
+use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use hyper_util::client::legacy::connect::capture_connection;
 use tokio::time::{Instant, timeout};
@@ -17,7 +18,8 @@ use self::connect_timeout::with_attempts;
 use self::open_request::{OpenRequest, OpenRequests, Permission};
 use self::read_ahead::ReadAhead;
 use self::reply::ResponseBody;
-use self::upload::{Upload, UploadGuard};
+use self::streams::Stream;
+use self::upload::{Delivery, Upload, UploadGuard};
 use crate::account::{Caller, charged};
 use crate::clock::after;
 use crate::runtime::Tenant;
@@ -29,12 +31,14 @@ use crate::spans::RunningStep;
 mod client;
 mod connect_timeout;
 mod failure;
+mod framing;
 mod layer;
 mod open_request;
 mod read_ahead;
 mod reply;
 mod resolver;
 mod socket;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -98,7 +102,10 @@ impl Outgoing {
                 Some(layer) => Box::pin(layer.send(request, options, &open, &sender, caller)).await?,
                 None => sender.send(request, options, Arc::clone(&open), &open.requests).await?,
             };
-            let done: Box<dyn Future<Output = Result<(), Error>> + Send> = Box::new(std::future::ready(Ok(())));
+            let done: Box<dyn Future<Output = Result<(), Error>> + Send> = match response.extensions().get::<Delivery>() {
+                Some(delivery) => Box::new(delivery.clone().result()),
+                None => Box::new(std::future::ready(Ok(()))),
+            };
             Ok((response, done))
         }))
     }
@@ -133,30 +140,54 @@ fn refuse_echo<B>(request: &Request<B>) -> Result<(), Error> {
     if matches!(*request.method(), Method::TRACE | Method::CONNECT) { Err(Error::HttpRequestDenied) } else { Ok(()) }
 }
 
-/// Sends a request. A server can close an idle connection just when that is used, so a plain GET gets a second attempt, over a
-/// new connection.
+/// Sends a request. A GET without a length leaves at once, and leaves again in chunks if its guest then writes a body.
 async fn send(
     pools: Arc<Pools>,
     request: Request<WasiBody>,
     options: RequestOptions,
     open: Arc<OpenRequest>,
 ) -> Result<Response<WasiBody>, Error> {
-    let (head, body) = upload::framed(request).await.into_parts();
-    let is_plain =
-        matches!(head.method, Method::GET | Method::HEAD) && head.headers.get(CONTENT_LENGTH).is_none_or(|length| length == "0");
+    let (head, body) = framing::framed(request).await.into_parts();
+    let may_lose_body = framing::may_lose_body(&head, &body);
+    let is_plain = matches!(head.method, Method::GET | Method::HEAD)
+        && head.headers.get(CONTENT_LENGTH).is_none_or(|length| length == "0")
+        && !head.headers.contains_key(TRANSFER_ENCODING)
+        && body.size_hint().lower() == 0;
     let again = is_plain.then(|| head.clone());
     let (upload, request) = Upload::of(Request::from_parts(head, body), Arc::clone(&open));
-    match (attempt(&pools.shared, request, options, &upload, &open).await, again) {
-        (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
-            trace::record_resend();
-            attempt(&pools.single_use, Request::from_parts(head, WasiBody::default()), options, &Upload::default(), &open).await
+    let left_out = may_lose_body.then(|| upload.left_out());
+    let sending = async {
+        match (attempt(pools.choose(request.uri()), request, options, &upload, &open).await, &again) {
+            // A server can close an idle connection just when that is used.
+            (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
+                trace::record_resend();
+                let request = Request::from_parts(head.clone(), WasiBody::default());
+                attempt((pools.single_use(), None), request, options, &Upload::default(), &open).await
+            }
+            (answer, _) => answer,
         }
-        (answer, _) => answer,
-    }
+    };
+    let (Some(mut left_out), Some(head)) = (left_out, &again) else { return sending.await };
+    let body = tokio::select! {
+        biased;
+        Ok(body) = &mut left_out => body,
+        answer = sending => {
+            left_out.close();
+            match left_out.try_recv() {
+                Ok(body) => body,
+                Err(_) => return answer,
+            }
+        }
+    };
+    trace::record_resend();
+    let mut head = head.clone();
+    framing::send_in_chunks(&mut head);
+    let (upload, request) = Upload::of(Request::from_parts(head, body), Arc::clone(&open));
+    Box::pin(attempt(pools.choose(request.uri()), request, options, &upload, &open)).await
 }
 
 async fn attempt(
-    pool: &Pool,
+    (pool, stream): (&Pool, Option<Stream>),
     mut request: Request<WasiBody>,
     options: RequestOptions,
     upload: &Upload,
@@ -164,7 +195,7 @@ async fn attempt(
 ) -> Result<Response<WasiBody>, Error> {
     let mut connection = capture_connection(&mut request);
     let mut response = pin!(with_attempts(pool.request(request)));
-    let guard = UploadGuard::new(upload.clone(), connection.clone());
+    let guard = UploadGuard::new(upload.clone(), connection.clone(), stream);
     // This includes TLS, because a server can accept a connection and never begin it.
     let connecting = async { drop(connection.wait_for_connection_metadata().await) };
     let answer = tokio::select! {

@@ -18,8 +18,9 @@ use crate::util::lock;
 /// What a request counts for until its reply has arrived: about the buffer of its connection.
 pub(super) const REQUEST_BYTES: u32 = 512 << 10;
 
-/// What it counts for after that, besides the reply's body. Its head keeps hyper's smallest buffer.
+/// What it counts for after that, besides the reply's body. That includes headers of the [usual size](USUAL_HEADERS).
 const REPLY_BYTES: u64 = 8 << 10;
+pub(super) const USUAL_HEADERS: usize = 4 << 10;
 
 /// The open requests of one instance. Each has a clone.
 #[derive(Debug, Default)]
@@ -65,6 +66,7 @@ pub(super) struct OpenRequest {
     /// Its call names this host and port if it misses its deadline meanwhile.
     _upstream: Option<Arc<str>>,
     pub(super) permission: Option<Permission>,
+    has_unsent_body: AtomicBool,
 }
 
 /// What a request counts for, in the limit of its instance and in the quota of its tenant.
@@ -129,12 +131,24 @@ impl OpenRequest {
         }
         requests.bytes.fetch_add(bytes, Relaxed);
         let share = Mutex::new(Share { bytes, memory });
-        Ok(Arc::new(Self { requests: Arc::clone(requests), share, _upstream: upstream, permission }))
+        Ok(Arc::new(Self {
+            requests: Arc::clone(requests),
+            share,
+            _upstream: upstream,
+            permission,
+            has_unsent_body: false.into(),
+        }))
     }
 
     /// A request of the platform's layer. The guest's own request counts for it.
     pub(super) fn of_layer(permission: Permission) -> Arc<Self> {
-        Arc::new(Self { requests: Arc::default(), share: Mutex::default(), _upstream: None, permission: Some(permission) })
+        Arc::new(Self {
+            requests: Arc::default(),
+            share: Mutex::default(),
+            _upstream: None,
+            permission: Some(permission),
+            has_unsent_body: false.into(),
+        })
     }
 
     /// The request needs its connection no more, and the host keeps only these bytes of its reply.
@@ -146,8 +160,16 @@ impl OpenRequest {
         self.requests.bytes.fetch_sub(freed, Relaxed);
     }
 
-    /// Refuses to go on if the host was withdrawn.
+    /// The server has answered a GET without the body that the guest has now begun to write.
+    pub(super) fn note_unsent_body(&self) {
+        self.has_unsent_body.store(true, Relaxed);
+    }
+
+    /// Refuses to go on if the host was withdrawn, or if the reply is that to another request than the guest's.
     pub(super) fn check(&self) -> Result<(), Error> {
+        if self.has_unsent_body.load(Relaxed) {
+            return Err(Error::HttpRequestLengthRequired);
+        }
         self.permission.as_ref().map_or(Ok(()), Permission::check)
     }
 

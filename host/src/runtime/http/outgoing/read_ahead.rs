@@ -8,12 +8,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::Response;
+use http::{HeaderMap, HeaderValue, Response};
 use http_body::{Body, Frame, SizeHint};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::open_request::OpenRequest;
+use super::open_request::{OpenRequest, USUAL_HEADERS};
 use super::upload::UploadGuard;
 use crate::util::lock;
 
@@ -31,6 +31,8 @@ pub(super) struct ReadAhead {
 
 struct Reply {
     ahead: BytesMut,
+    /// The bytes of its headers beyond the usual size.
+    large_head: usize,
     /// The trailers or the error after those bytes.
     last: Next,
     /// `None` after its end.
@@ -61,16 +63,17 @@ impl Arrival {
 impl ReadAhead {
     /// `upload_timeout` bounds a stall of the upload until the guest reads the reply, which has timeouts of its own.
     pub(super) fn start(
-        response: Response<WasiBody>,
+        mut response: Response<WasiBody>,
         mut upload: UploadGuard,
         request: &Arc<OpenRequest>,
         upload_timeout: Option<Duration>,
     ) -> Response<Self> {
-        upload.on_head(&response);
+        upload.on_head(&mut response);
         let (mut head, body) = response.into_parts();
         let (is_empty, may_fit) = (body.is_end_stream(), body.size_hint().lower() <= MAX_AHEAD as u64);
         let reply = Arc::new(Mutex::new(Reply {
             ahead: BytesMut::new(),
+            large_head: copy_values(&mut head.headers).saturating_sub(USUAL_HEADERS),
             last: None,
             rest: Some(body),
             has_reader: false,
@@ -95,6 +98,19 @@ impl ReadAhead {
         let task = (may_fit && !is_empty).then(|| AbortOnDropHandle::new(tokio::spawn(reading)));
         Response::from_parts(head, Self { reply, _task: task })
     }
+}
+
+/// Each value is a part of the connection's buffer, and would keep all of that. Returns the size of the headers.
+fn copy_values(headers: &mut HeaderMap) -> usize {
+    let mut size = 0;
+    for (name, value) in headers.iter_mut() {
+        if let Ok(mut copy) = HeaderValue::from_bytes(value.as_bytes()) {
+            copy.set_sensitive(value.is_sensitive());
+            *value = copy;
+        }
+        size += name.as_str().len() + value.len();
+    }
+    size
 }
 
 impl Reply {
@@ -144,7 +160,7 @@ impl Reply {
             && !matches!(self.last, Some(Ok(_)))
             && let Some(request) = self.request.upgrade()
         {
-            request.shrink_to_reply(self.ahead.capacity() as u64);
+            request.shrink_to_reply((self.ahead.capacity() + self.large_head) as u64);
         }
     }
 }

@@ -1,16 +1,23 @@
-//! The TCP connection of guests' requests, with the two rules that an upload needs and hyper lacks.
+//! The TCP connection of guests' requests, with the rules for uploads and for silence that hyper lacks.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use http::Extensions;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+use crate::util::lock;
+
+/// A request that is given up sooner says nothing about its connection.
+const SILENCE: Duration = Duration::from_millis(500);
 
 pub(super) struct Socket {
     stream: TcpStream,
@@ -25,20 +32,22 @@ pub(super) struct Socket {
 struct Closing {
     is_wanted: AtomicBool,
     writer: AtomicWaker,
+    last_read: Mutex<Option<Instant>>,
 }
 
-/// Closes a connection of HTTP/1. hyper would first send what it has buffered, which never ends if the server does not read.
-pub(super) fn close(connection: &Connected) {
-    // Other requests share a connection of HTTP/2.
-    if connection.is_negotiated_h2() {
-        return;
-    }
-    connection.poison();
+/// Ends the use of a connection by a request that is given up. That request `began` at this time.
+pub(super) fn close(connection: &Connected, began: Instant) {
     let mut extras = Extensions::new();
     connection.get_extras(&mut extras);
-    if let Some(closing) = extras.get::<Arc<Closing>>() {
+    let Some(closing) = extras.get::<Arc<Closing>>() else { return };
+    if !connection.is_negotiated_h2() {
+        // hyper would first send what it has buffered, which never ends if the server does not read.
+        connection.poison();
         closing.is_wanted.store(true, SeqCst);
         closing.writer.wake();
+    } else if began.elapsed() > SILENCE && *lock(&closing.last_read) < Some(began) {
+        // The connection may be lost. Its other requests go on, but new ones get another connection.
+        connection.poison();
     }
 }
 
@@ -73,6 +82,7 @@ impl AsyncRead for Socket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        *lock(&self.closing.last_read) = Some(Instant::now());
         // A reply without a length must not look complete.
         let is_cut = self.is_reset && buffer.filled().len() == before;
         Poll::Ready(if is_cut { Err(ErrorKind::ConnectionReset.into()) } else { Ok(()) })

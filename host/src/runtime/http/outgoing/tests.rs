@@ -165,3 +165,46 @@ async fn empty_body_is_framed_as_servers_expect() {
         assert_eq!(head.lines().find(|line| line.starts_with("transfer-") || line.starts_with("content-")), framing, "{head}");
     }
 }
+
+#[tokio::test]
+async fn upload_that_breaks_after_an_early_success_fails_its_writes_and_its_result() {
+    let (body, taken) = written(PARTS);
+    let (task, mut server, _) = begin(Method::PUT, Some(PARTS << 20), body).await;
+    server.write_all(b"HTTP/1.1 200 Yes\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+    let response = task.await.unwrap().unwrap();
+    drop(server);
+    assert!(timeout(PATIENCE, taken).await.unwrap().unwrap() < PARTS, "the guest's writes have to fail");
+    let result = response.extensions().get::<Delivery>().unwrap().clone().result().await;
+    assert!(matches!(result, Err(Error::ConnectionTerminated)), "{result:?}");
+}
+
+#[tokio::test]
+async fn get_leaves_again_in_chunks_if_its_body_comes_before_the_response() {
+    let (listener, (writes, content)) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), oneshot::channel::<Bytes>());
+    let body = StreamBody::new(stream::once(content).map(|content| Ok(Frame::data(content.unwrap()))));
+    let request = Request::get(format!("http://{}/", listener.local_addr().unwrap())).body(WasiBody::new(body)).unwrap();
+    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
+    let pools = connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
+    let _task = tokio::spawn(send(pools, request, RequestOptions::default(), Arc::default()));
+    let receive = async |end: &str| {
+        let (mut server, mut bytes) = (listener.accept().await.unwrap().0, Vec::new());
+        while !bytes.ends_with(end.as_bytes()) {
+            bytes.push(server.read_u8().await.unwrap());
+        }
+        (server, String::from_utf8(bytes).unwrap())
+    };
+    let (_first, head) = receive("\r\n\r\n").await;
+    assert!(!head.contains("chunked"), "{head}");
+    writes.send("query".into()).unwrap();
+    let (_second, again) = timeout(PATIENCE, receive("0\r\n\r\n")).await.unwrap();
+    assert!(again.contains("transfer-encoding: chunked") && again.contains("query"), "{again}");
+}
+
+#[tokio::test]
+async fn headers_of_a_reply_keep_no_buffer_of_their_connection() {
+    let (task, mut server, _) = begin(Method::GET, None, WasiBody::default()).await;
+    server.write_all(b"HTTP/1.1 204 Yes\r\na: 1\r\nb: 2\r\n\r\n").await.unwrap();
+    let response = task.await.unwrap().unwrap();
+    let [a, b] = ["a", "b"].map(|name| response.headers()[name].as_bytes().as_ptr().addr());
+    assert_ne!(b.wrapping_sub(a), "1\r\nb: ".len(), "the values are parts of the bytes that were read");
+}

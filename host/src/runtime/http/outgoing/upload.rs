@@ -1,24 +1,25 @@
-//! The body of a guest's request: how it is framed, how far it is sent, and what becomes of a rest that no server wants.
+//! The body of a guest's request: how far it is sent, and what becomes of a rest that no server wants.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
 use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, Version};
+use http::{HeaderMap, Request, Response, Version};
 use http_body::{Body, Frame, SizeHint};
-use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use http_body_util::BodyExt as _;
 use hyper_util::client::legacy::connect::CaptureConnection;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::open_request::OpenRequest;
-use super::socket;
+use super::streams::Stream;
+use super::{framing, socket};
 use crate::clock::after;
 use crate::util::lock;
 
@@ -26,50 +27,60 @@ use crate::util::lock;
 /// streamed from elsewhere, and its writer should learn of the failure at once.
 const MAX_DISCARDED: u64 = 128 << 20;
 
-/// How long the head of a DELETE waits to see whether its body is empty. Guests end an empty body right after they have sent it.
-const EMPTY_BODY_WAIT: Duration = Duration::from_millis(100);
-
-/// Gives an empty body the framing that servers expect. Some refuse a POST without a length, and a DELETE in chunks.
-pub(super) async fn framed(request: Request<WasiBody>) -> Request<WasiBody> {
-    let (mut head, mut body) = request.into_parts();
-    match head.method {
-        _ if head.headers.contains_key(CONTENT_LENGTH) => {}
-        Method::POST | Method::PUT | Method::PATCH if body.is_end_stream() => {
-            // Fails only for a head with 32,768 headers.
-            let _ = head.headers.try_insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
-        }
-        Method::DELETE | Method::OPTIONS if body.size_hint().exact().is_none() => {
-            body = match timeout(EMPTY_BODY_WAIT, body.frame()).await {
-                Ok(None) => WasiBody::default(),
-                Ok(Some(first)) => WasiBody::new(StreamBody::new(stream::iter([first]).chain(BodyStream::new(body)))),
-                Err(_) => body,
-            };
-        }
-        _ => {}
-    }
-    Request::from_parts(head, body)
-}
-
 /// Takes the body of a request that is refused before it is sent.
 pub(super) fn discard(request: Request<WasiBody>) {
-    let is_bounded = is_bounded(request.headers());
+    let is_bounded = is_bounded(length(request.headers()));
     discard_rest(request.into_body(), is_bounded);
 }
 
-fn is_bounded(headers: &HeaderMap) -> bool {
-    let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+fn length(headers: &HeaderMap) -> Option<u64> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+fn is_bounded(length: Option<u64>) -> bool {
     length.is_some_and(|length| length <= MAX_DISCARDED)
 }
 
 /// Lets the guest finish its writes, so that it goes on to the response or its error. The engine for JavaScript traps otherwise.
 ///
-/// A body that may be endless stays only until the guest's next step. hyper drops the body of a GET at once, and the guest's end of that
-/// would otherwise fail, or not, as the threads happen to run.
+/// A body that may be endless stays only until the guest's next step. The guest's end of an empty body would otherwise fail, or not, as
+/// the threads happen to run.
 fn discard_rest(mut body: WasiBody, is_bounded: bool) {
     if !body.is_end_stream()
         && let Ok(runtime) = Handle::try_current()
     {
         runtime.spawn(async move { while matches!(body.frame().await, Some(Ok(_))) && is_bounded {} });
+    }
+}
+
+/// Takes the body of a GET that hyper has left out. If it has content after all, the request is sent again, or its reply fails.
+fn watch_for_content(body: WasiBody, again: oneshot::Sender<WasiBody>, request: Weak<OpenRequest>) {
+    let Ok(runtime) = Handle::try_current() else { return };
+    runtime.spawn(async move {
+        if let Some(body) = framing::unless_empty(body).await
+            && again.send(body).is_err()
+            && let Some(request) = request.upgrade()
+        {
+            request.note_unsent_body();
+        }
+    });
+}
+
+/// An extension of a success that has arrived before the end of its upload. It tells whether the rest was sent.
+#[derive(Clone)]
+pub(super) struct Delivery(watch::Receiver<Option<bool>>);
+
+impl Delivery {
+    fn is_lost(&self) -> bool {
+        *self.0.borrow() == Some(false)
+    }
+
+    /// The result of the request in WASI 0.3.
+    pub(super) async fn result(mut self) -> Result<(), Error> {
+        // Wasmtime would drop the response for an error in the first poll.
+        tokio::task::yield_now().await;
+        let is_whole = self.0.wait_for(Option::is_some).await.is_ok_and(|end| *end == Some(true));
+        if is_whole { Ok(()) } else { Err(Error::ConnectionTerminated) }
     }
 }
 
@@ -81,8 +92,18 @@ pub(super) struct Upload(Arc<Mutex<Sent>>);
 struct Sent {
     /// The request counts as open while this is there.
     rest: Option<(WasiBody, Arc<OpenRequest>)>,
+    /// The bytes that its `Content-Length` still announces.
+    left: Option<u64>,
     is_bounded: bool,
     is_abandoned: bool,
+    /// Whether all of it was passed on. `None` until its end.
+    is_whole: Option<bool>,
+    /// A rest that is not sent. It waits for the response, which decides whether the guest's writes have to fail.
+    unsent: Option<WasiBody>,
+    response: Option<Responded>,
+    reports_delivery: Option<watch::Sender<Option<bool>>>,
+    /// Gets the body if hyper leaves it out, and it has content.
+    again: Option<oneshot::Sender<WasiBody>>,
     /// When the last part or the end was passed on.
     at: Option<Instant>,
     /// The connection's task, while it waits for the guest.
@@ -92,13 +113,68 @@ struct Sent {
     watchdog: Option<AbortOnDropHandle<()>>,
 }
 
+struct Responded {
+    /// A response without one tells the guest nothing false about its upload.
+    delivery: Option<Delivery>,
+}
+
+impl Sent {
+    fn end(&mut self, is_whole: bool) {
+        let end = *self.is_whole.get_or_insert(is_whole);
+        self.reports_delivery.take().inspect(|delivery| _ = delivery.send_replace(Some(end)));
+    }
+}
+
+/// The request has failed, and its error tells the guest.
+impl Drop for Sent {
+    fn drop(&mut self) {
+        if let Some(body) = self.unsent.take() {
+            discard_rest(body, self.is_bounded);
+        }
+    }
+}
+
 impl Upload {
     /// Takes the body of a request, and gives it one that reads from here.
     pub(super) fn of(request: Request<WasiBody>, open: Arc<OpenRequest>) -> (Self, Request<WasiBody>) {
         let (head, body) = request.into_parts();
-        let sent = Sent { rest: Some((body, open)), is_bounded: is_bounded(&head.headers), ..Sent::default() };
+        let (mut sent, left) = (Sent::default(), length(&head.headers));
+        (sent.rest, sent.left, sent.is_bounded) = (Some((body, open)), left, is_bounded(left));
         let upload = Self(Arc::new(Mutex::new(sent)));
         (upload.clone(), Request::from_parts(head, WasiBody::new(RequestBody(upload))))
+    }
+
+    /// Gets the body if hyper leaves it out, as soon as it has content.
+    pub(super) fn left_out(&self) -> oneshot::Receiver<WasiBody> {
+        let (again, left_out) = oneshot::channel();
+        self.sent().again = Some(again);
+        left_out
+    }
+
+    /// Notes the response. After a success with a [`Delivery`], the guest learns of a lost rest only from its writes, so these fail.
+    pub(super) fn on_response<B>(&self, response: &Response<B>) {
+        self.sent().response = Some(Responded { delivery: response.extensions().get().cloned() });
+        self.end_unsent();
+    }
+
+    /// `None` if nothing of the upload is missing.
+    fn delivery(&self) -> Option<Delivery> {
+        let mut sent = self.sent();
+        let is_missing = sent.left.map_or(sent.has_content, |left| left > 0) && sent.is_whole != Some(true);
+        let (sender, receiver) = is_missing.then(|| watch::channel(sent.is_whole))?;
+        sent.reports_delivery = Some(sender);
+        Some(Delivery(receiver))
+    }
+
+    fn end_unsent(&self) {
+        let mut sent = self.sent();
+        let Some(Responded { delivery }) = &sent.response else { return };
+        let is_lost = delivery.as_ref().is_some_and(Delivery::is_lost);
+        let (unsent, is_bounded) = (sent.unsent.take(), sent.is_bounded);
+        drop(sent);
+        if let Some(body) = unsent.filter(|_| !is_lost) {
+            discard_rest(body, is_bounded);
+        }
     }
 
     /// Since when only the server is waited for, if the connection was made at that time.
@@ -128,12 +204,19 @@ impl Upload {
     /// Sends no more. False if there was nothing left to send.
     fn abandon(&self) -> bool {
         let mut sent = self.sent();
-        let (rest, waiter, is_bounded) = (sent.rest.take(), sent.waiter.take(), sent.is_bounded);
-        let Some((body, _open)) = rest else { return false };
+        let Some((body, open)) = sent.rest.take() else { return false };
         (sent.is_abandoned, sent.watchdog) = (true, None);
+        sent.end(body.is_end_stream());
+        let (waiter, again) = (sent.waiter.take(), sent.again.take());
+        match again.filter(|_| sent.at.is_none()) {
+            Some(again) => watch_for_content(body, again, Arc::downgrade(&open)),
+            // hyper does not ask for the end of a body that has reached its length.
+            None if sent.is_whole == Some(true) => discard_rest(body, sent.is_bounded),
+            None => sent.unsent = Some(body),
+        }
         drop(sent);
         waiter.into_iter().for_each(Waker::wake);
-        discard_rest(body, is_bounded);
+        self.end_unsent();
         true
     }
 
@@ -156,8 +239,18 @@ impl Body for RequestBody {
         };
         open.check()?;
         let frame = Pin::new(body).poll_frame(cx);
-        if let Poll::Ready(None | Some(Err(_))) = frame {
-            (sent.rest, sent.watchdog) = (None, None);
+        match &frame {
+            Poll::Ready(Some(Ok(frame))) => {
+                sent.left = sent.left.map(|left| left.saturating_sub(frame.data_ref().map_or(0, Bytes::len) as u64));
+                if sent.left == Some(0) || frame.is_trailers() {
+                    sent.end(true);
+                }
+            }
+            Poll::Ready(end) => {
+                (sent.rest, sent.watchdog) = (None, None);
+                sent.end(end.is_none());
+            }
+            Poll::Pending => {}
         }
         sent.has_content |= matches!(frame, Poll::Ready(Some(_)));
         (sent.at, sent.waiter) = (Some(Instant::now()), frame.is_pending().then(|| cx.waker().clone()));
@@ -185,6 +278,8 @@ pub(super) struct UploadGuard {
     upload: Upload,
     connection: CaptureConnection,
     answer: Answer,
+    began: Instant,
+    _stream: Option<Stream>,
 }
 
 #[derive(PartialEq)]
@@ -198,11 +293,15 @@ enum Answer {
 
 impl UploadGuard {
     /// It has to be dropped before the request's future, which gives the connection back to the pool.
-    pub(super) fn new(upload: Upload, connection: CaptureConnection) -> Self {
-        Self { upload, connection, answer: Answer::Missing }
+    pub(super) fn new(upload: Upload, connection: CaptureConnection, stream: Option<Stream>) -> Self {
+        Self { upload, connection, answer: Answer::Missing, began: Instant::now(), _stream: stream }
     }
 
-    pub(super) fn on_head<B>(&mut self, response: &Response<B>) {
+    pub(super) fn on_head<B>(&mut self, response: &mut Response<B>) {
+        if let Some(delivery) = response.status().is_success().then(|| self.upload.delivery()).flatten() {
+            response.extensions_mut().insert(delivery);
+        }
+        self.upload.on_response(response);
         self.answer = match (response.status().is_success(), response.version()) {
             (false, _) => Answer::Refusal,
             // There a guest can drop the reply and go on with its upload.
@@ -223,7 +322,9 @@ impl UploadGuard {
             if may_end() {
                 // The head may have reported a success, so the guest's writes must not succeed too.
                 upload.sent().is_bounded = false;
-                drop(Self { upload, connection, answer: Answer::Refusal });
+                let mut guard = Self::new(upload, connection, None);
+                guard.answer = Answer::Refusal;
+                drop(guard);
             }
         })));
     }
@@ -244,7 +345,7 @@ impl Drop for UploadGuard {
             && (self.upload.abandon() || self.answer == Answer::Missing)
             && let Some(connection) = &*self.connection.connection_metadata()
         {
-            socket::close(connection);
+            socket::close(connection, self.began);
         }
     }
 }
