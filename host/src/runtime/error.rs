@@ -152,8 +152,9 @@ pub enum GuestError {
     /// So many calls of the guest wait for a processor that this one would miss its time limit. Nothing of the call has run, so it
     /// is safe to repeat.
     #[error(
-        "the guest {guest:?} is overloaded, so this call would miss its `{setting}` and was not started: try again later, \
-         or give its tenant more `cores` or more processes"
+        "the guest {guest:?} is overloaded, so this call would {} and was not started: try again later, or give its tenant more \
+         `cores` or more processes",
+        if *clients_give_up { "take longer than its clients wait".to_owned() } else { format!("miss its `{setting}`") }
     )]
     #[non_exhaustive]
     #[doc(alias = "load shedding")]
@@ -162,6 +163,8 @@ pub enum GuestError {
         guest: String,
         /// The time limit that the call would miss: `deadline`, or `http_response` for a request.
         setting: &'static str,
+        /// Whether the cause is not that limit, but clients that have given up such responses before their end.
+        clients_give_up: bool,
     },
 }
 

@@ -38,6 +38,8 @@ fn logged(serving: Serving, status: u16) -> String {
     signal(&serving.child, Signal::INT);
     let (notes, settings) = (serving.notes(), settings());
     let line = notes.lines().find(|line| line.contains(&format!("status={status}"))).expect(&notes);
+    // What follows is the text of a trap.
+    let line = line.split(", then: ").next().unwrap();
     assert!(named(line).all(|name| settings.contains(name)), "{line}");
     line.to_owned()
 }
@@ -85,7 +87,7 @@ fn refusal_for_overload_names_the_timeout_of_serve() {
     let serving = with_config("quotas.cores = 0.05", &["--timeout", "4s"]);
     // The host may have to see calls end before it refuses any.
     until("a refusal", || {
-        let requests: Vec<_> = (0..100).map(|_| serving.send("GET", "/compute/10", "")).collect();
+        let requests: Vec<_> = (0..100).map(|_| serving.send("GET", "/steps/2000000", "")).collect();
         requests.into_iter().any(|request| std::io::read_to_string(request).unwrap().starts_with("HTTP/1.1 503"))
     });
     let line = logged(serving, 503);

@@ -95,9 +95,9 @@ impl Overload {
     pub(super) fn refuse(self, account: Option<&Account>, guest: &str) -> Refusal {
         let setting = match self.limit {
             Limit::Deadline => "deadline",
-            Limit::Response => "http_response",
+            Limit::Response | Limit::Patience => "http_response",
         };
-        let error = GuestError::Overloaded { guest: guest.to_owned(), setting };
+        let error = GuestError::Overloaded { guest: guest.to_owned(), setting, clients_give_up: self.limit == Limit::Patience };
         account.inspect(|account| account.count_refusal(Reason::Overload.label()));
         Refusal { reason: Reason::Overload, error }.report(account.and_then(Account::label), guest, self.reporting)
     }

@@ -148,6 +148,10 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 while std::time::Instant::now() < end {}
                 respond(out, b"done");
             }
+            ["steps", steps] => {
+                (0..steps.parse::<u64>().unwrap()).for_each(|step| _ = std::hint::black_box(step));
+                respond(out, b"done");
+            }
             ["hang-later"] => {
                 let response = OutgoingResponse::new(Fields::new());
                 let _body = response.body().unwrap();

@@ -17,6 +17,7 @@ mod estimates;
 mod orders;
 mod queue;
 mod shares;
+mod streams;
 mod terms;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,9 @@ const SLICE: Duration = Duration::from_millis(5);
 
 /// Ten slices. Shorter waits say nothing on a busy machine. A call on an unknown route is assumed to need this long.
 const MOMENT: Duration = SLICE.saturating_mul(10);
+
+/// Stands for the deadline of a call without one: about as long as a person waits for a page.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A turn that outlasts three slices is blocked in a function of the host, and no longer counts as using a thread.
 const BLOCKED: Duration = SLICE.saturating_mul(3);

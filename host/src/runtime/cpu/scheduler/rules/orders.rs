@@ -42,8 +42,8 @@ pub(super) enum Part {
     Begun,
     /// These calls have sent a part of a response, and have only their grace period to end.
     InGrace,
-    /// These calls were admitted for good when their response began, so new requests do not pass them.
-    Responding,
+    /// The streams, while it is their turn. Otherwise they are among the calls without a deadline.
+    Streams,
     WithDeadline,
     WithoutDeadline,
     /// These calls will probably fail.

@@ -11,10 +11,8 @@ use super::backlog::Backlog;
 use super::estimates::Costs;
 use super::orders::{Order, Orders, Part, Position, Sequence, SpareTurn, Urgency};
 use super::shares::{Share, Standing};
-use super::{Arrival, Call, Client, Limit, MOMENT, SLICE, Time, TimeLimits, count};
-
-/// Stands for the deadline of a call without one: about as long as a person waits for a page.
-const PATIENCE: Duration = Duration::from_secs(3);
+use super::streams::Streams;
+use super::{Arrival, Call, Client, Limit, MOMENT, PATIENCE, SLICE, Terms, Time, TimeLimits, count};
 
 /// The time between two reviews, for each call. A hundred calls are reviewed at each tick, and a longer queue costs no more.
 const REVIEW: Duration = Duration::from_micros(100);
@@ -35,6 +33,7 @@ pub(super) struct Queue {
     /// The backlog for the beginnings of responses.
     responses: Backlog,
     impatience: Impatience,
+    streams: Streams,
     /// The line has lost a call that it had begun, so it begins them too late. Until then it takes the newest.
     newest_until: Time,
     /// A call was refused or lost. That shows overload for [`PATIENCE`], or until the queue is empty.
@@ -81,7 +80,13 @@ impl Queue {
         let rotating = count(self.orders.rotating()) / self.competing();
         // Before overload, the line gets a third of the pooled turns: a half makes a p95 exceed 1.25 times that of round robin.
         // It gets that half while no costs are known, because only a call that ends shows them.
-        let line = if self.is_overloaded(now) { 1.0 - TENTH } else { 1.0 / if self.whole.cheap.is_zero() { 2.0 } else { 3.0 } };
+        // Streams that stand have to end one after the other, but new responses still begin at once.
+        let is_first_turn = order == Order::Spare && self.first(order).is_some_and(|call| call.used.is_zero());
+        let line = if self.is_overloaded(now) || (self.streams.are_standing() && !is_first_turn) {
+            1.0 - TENTH
+        } else {
+            1.0 / if self.whole.cheap.is_zero() { 2.0 } else { 3.0 }
+        };
         let pooled = (1.0 - rotating).max(TENTH);
         match order {
             Order::Urgent => 1.0,
@@ -95,6 +100,9 @@ impl Queue {
     pub(super) fn charge(&mut self, call: &mut Call, used: Duration, has_yielded: bool, now: Time) {
         if let Some((order, weight)) = call.chosen_by {
             self.orders.charge(order, weight, used);
+            if order == Order::Line {
+                self.streams.charge(self.is_stream(&call.terms), used);
+            }
         }
         let slices = |time: Duration| time.as_micros() / SLICE.as_micros();
         call.place = call.place.filter(|_| !has_yielded && slices(call.used + used) == slices(call.used));
@@ -137,25 +145,39 @@ impl Queue {
         if call.terms.client.has_left() {
             return;
         }
-        let (age, costs) = (now.saturating_sub(call.arrived), self.costs(call));
+        let (age, costs) = (now.saturating_sub(call.arrived), self.costs(&call.terms));
         self.newest_until = if call.is_begun { now + age.min(PATIENCE) } else { self.newest_until };
         match call.terms.limit() {
             _ if call.queued <= MOMENT.max(age / 4) || call.used > costs.map_or(MOMENT, |it| it.high.max(MOMENT)) => {}
             Some(limit) if age + MOMENT >= limit => self.shedding_until = now + PATIENCE,
-            _ => self.impatience = Impatience { after: age, until: now + age.min(PATIENCE) },
+            _ => {
+                self.impatience = Impatience { after: age, until: now + age.min(PATIENCE) };
+                if call.terms.client.has_response() {
+                    self.streams.count_loss(age, now);
+                }
+            }
         }
     }
 
     /// The time limit that a new call would miss, if it is refused.
     pub(super) fn refuses(&mut self, limits: TimeLimits, route: u64, now: Time) -> Option<Limit> {
         let (cores, is_shedding) = (self.share.cores, now < self.shedding_until);
-        if self.competing() <= cores.ceil() {
-            return None;
+        let terms = Terms { limits, route, ..Terms::default() };
+        if self.is_empty() {
+            // An empty queue gets no review.
+            self.streams.set_queued(Duration::ZERO);
         }
-        let missed = limits.in_order().find(|(limit, time)| self.backlog(*limit).refuses(route, *time, cores, is_shedding));
+        let is_long = self.competing() > cores.ceil();
+        let mut limits_at_risk = limits.in_order().filter(|_| is_long);
+        let missed = limits_at_risk.find(|(limit, time)| self.backlog(*limit).refuses(route, *time, cores, is_shedding));
+        if let Some(cost) = self.cost_of_stream(&terms).filter(|_| missed.is_none() && cores > 0.0)
+            && !self.streams.admit(cost.div_f64(cores), now)
+        {
+            return Some(Limit::Patience);
+        }
         match missed {
             Some(_) => self.shedding_until = now + PATIENCE,
-            None => limits.in_order().for_each(|(limit, _)| self.backlog(limit).admit(route)),
+            None => limits.in_order().filter(|_| is_long).for_each(|(limit, _)| self.backlog(limit).admit(route)),
         }
         missed.map(|(limit, _)| limit)
     }
@@ -169,17 +191,19 @@ impl Queue {
         (self.share, self.stretch) = (share, self.competing().max(1.0) / share.cores);
         let (mut calls, mut refused) = (std::mem::take(&mut self.calls), Vec::new());
         let with_client = || calls.values().map(|(call, _)| call).filter(|call| !call.terms.client.has_left());
-        let whole = with_client().filter(|call| !self.is_feed(call)).filter_map(|call| self.costs(call));
+        let whole = with_client().filter(|call| !self.is_feed(&call.terms)).filter_map(|call| self.costs(&call.terms));
         self.whole.reset(whole.map(|costs| costs.mean).max());
         let responses =
-            with_client().filter(|call| call.terms.client == Client::Waits).filter_map(|call| self.response_costs(call));
+            with_client().filter(|call| call.terms.client == Client::Waits).filter_map(|call| self.response_costs(&call.terms));
         self.responses.reset(responses.map(|costs| costs.mean).max());
+        let streams = calls.values().filter_map(|(call, _)| Some(self.cost_of_stream(&call.terms)?.saturating_sub(call.used)));
+        self.streams.set_queued(streams.sum::<Duration>().div_f64(share.cores));
         self.next_review = now + REVIEW.mul_f64(count(calls.len()));
         for (&number, (call, position)) in &mut calls {
             let new = self.position(number, call, now);
             self.orders.move_call(number, std::mem::replace(position, new), new);
             let has_no_time = |limit: Duration| self.next_review + MOMENT.min(limit / 4) >= call.arrived + limit;
-            let is_known = || self.costs(call).or(self.response_costs(call)).is_some();
+            let is_known = || self.costs(&call.terms).or(self.response_costs(&call.terms)).is_some();
             if sheds && call.terms.is_refusable && call.terms.limit().is_some_and(has_no_time) && is_known() {
                 refused.push(number);
             }
@@ -197,9 +221,8 @@ impl Queue {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        let first = |order| Some(&self.calls.get(&self.orders.first(order)?)?.0);
-        let costs = first(Order::Rotation).and_then(|call| self.costs(call).filter(|_| call.used < SLICE));
-        match self.orders.front().zip(first(Order::Line)) {
+        let costs = self.first(Order::Rotation).and_then(|call| self.costs(&call.terms).filter(|_| call.used < SLICE));
+        match self.orders.front().zip(self.first(Order::Line)) {
             _ if costs.is_some_and(|costs| costs.mean <= SLICE) => Standing::Cheap,
             Some((Part::Begun, _)) => Standing::Ending,
             Some(_) if self.orders.first(Order::Urgent).or(self.orders.first(Order::Rotation)).is_some() => Standing::Safe,
@@ -211,26 +234,42 @@ impl Queue {
         }
     }
 
+    fn first(&self, order: Order) -> Option<&Call> {
+        Some(&self.calls.get(&self.orders.first(order)?)?.0)
+    }
+
     fn backlog(&mut self, limit: Limit) -> &mut Backlog {
         match limit {
-            Limit::Deadline => &mut self.whole,
+            Limit::Deadline | Limit::Patience => &mut self.whole,
             Limit::Response => &mut self.responses,
         }
     }
 
-    fn costs(&self, call: &Call) -> Option<Costs> {
-        self.whole.history.costs(call.terms.route)
+    fn costs(&self, terms: &Terms) -> Option<Costs> {
+        self.whole.history.costs(terms.route)
     }
 
-    fn response_costs(&self, call: &Call) -> Option<Costs> {
-        self.responses.history.costs(call.terms.route)
+    fn response_costs(&self, terms: &Terms) -> Option<Costs> {
+        self.responses.history.costs(terms.route)
+    }
+
+    /// Whether a call is one of the [`Streams`], or will probably become one.
+    fn is_stream(&self, terms: &Terms) -> bool {
+        let works_later =
+            || self.response_costs(terms).zip(self.costs(terms)).is_some_and(|(before, all)| before.mean * 2 < all.mean);
+        terms.is_open_ended() && (terms.client.has_response() || works_later())
+    }
+
+    /// `None` for other calls, and for feeds.
+    fn cost_of_stream(&self, terms: &Terms) -> Option<Duration> {
+        self.costs(terms).filter(|_| self.is_stream(terms) && !self.is_feed(terms)).map(|costs| costs.mean)
     }
 
     /// Whether the responses of a call's route go on for long. The sum of their work then says nothing about the queue.
-    fn is_feed(&self, call: &Call) -> bool {
+    fn is_feed(&self, terms: &Terms) -> bool {
         let idle = |costs: Option<Costs>| costs.map(|costs| costs.idle);
-        let lasts = |before: Duration| idle(self.costs(call)).is_none_or(|whole| whole > before + PATIENCE);
-        call.terms.is_open_ended() && idle(self.response_costs(call)).is_some_and(lasts)
+        let lasts = |before: Duration| idle(self.costs(terms)).is_none_or(|whole| whole > before + PATIENCE);
+        terms.is_open_ended() && idle(self.response_costs(terms)).is_some_and(lasts)
     }
 
     /// How many calls share the guest's time. The abandoned ones together count as one.
@@ -252,8 +291,12 @@ impl Queue {
         now < self.impatience.until
             && match call.terms.client {
                 Client::Waits => true,
-                // Without a pause, a response ends before the next one begins. The client of a much older stream has shown its patience.
-                Client::Receives => call.used_at_pause.is_some() && now < call.arrived + self.impatience.after * 2,
+                // Without a pause or a long queue, a response ends before the next one begins.
+                // The client of a much older stream has shown its patience.
+                Client::Receives => {
+                    (call.used_at_pause.is_some() || self.streams.are_standing())
+                        && now < call.arrived + self.impatience.after * 2
+                }
                 Client::LeftBeforeResponse | Client::LeftInResponse => false,
             }
     }
@@ -262,17 +305,19 @@ impl Queue {
         if call.terms.client == Client::LeftBeforeResponse {
             return self.position_of_abandoned(number, call, now);
         }
-        let awaits_feed = call.terms.client == Client::Waits && self.is_feed(call);
-        let (costs, place) = (if awaits_feed { self.response_costs(call) } else { self.costs(call) }, call.place);
+        let awaits_feed = call.terms.client == Client::Waits && self.is_feed(&call.terms);
+        let (costs, place) = (if awaits_feed { self.response_costs(&call.terms) } else { self.costs(&call.terms) }, call.place);
         let urgent = place.filter(|_| call.terms.is_urgent).map(Urgency::Awaited);
         let is_streaming =
             call.terms.client == Client::Receives && call.terms.is_open_ended() && !self.may_lose_client(call, now);
-        let since_pause = call.used_at_pause.filter(|_| is_streaming).map(|before| call.used.saturating_sub(before));
+        let stands = self.streams.are_standing() && self.cost_of_stream(&call.terms).is_some();
+        let since_pause = call.used_at_pause.filter(|_| is_streaming && !stands).map(|before| call.used.saturating_sub(before));
         let need = since_pause.unwrap_or_else(|| costs.map_or(MOMENT, |costs| costs.mean).max(call.used));
         // A deadline is at risk if rotation would take half of it. The other half is for the line.
         let fits = call.queued(now) + need.mul_f64(self.stretch) < self.time(call, now).unwrap_or(PATIENCE) / 2;
         let is_safe = !call.is_begun && (fits || need <= self.whole.cheap) && (costs.is_some() || !self.share.is_crowded);
-        if is_safe || call.used > self.allowance(call, costs) {
+        // The rules do not know the length of a grace period, so a call in one is always at risk.
+        if (is_safe && call.terms.client != Client::LeftInResponse) || call.used > self.allowance(call, costs) {
             return Position { urgent, rotation: place, ..Position::default() };
         }
         let is_overloaded = self.is_overloaded(now);
@@ -282,7 +327,10 @@ impl Queue {
             _ if call.is_begun => (Part::Begun, oldest_first),
             _ if self.is_late(call, costs, now) => (Part::Late, newest_first),
             _ if call.terms.client == Client::LeftInResponse => (Part::InGrace, oldest_first),
-            _ if is_streaming => (Part::Responding, oldest_first),
+            _ if self.is_stream(&call.terms) => {
+                let part = if self.streams.are_next() { Part::Streams } else { Part::WithoutDeadline };
+                (part, if is_streaming { oldest_first } else { by_age })
+            }
             None if call.terms.client == Client::Waits => (Part::WithoutDeadline, by_age),
             _ => (Part::WithDeadline, by_age),
         };
@@ -299,7 +347,7 @@ impl Queue {
 
     /// Abandoned calls end one after the other, so that a slow value is stored soon. One that may be a loop lets the others pass.
     fn position_of_abandoned(&self, number: Arrival, call: &Call, now: Time) -> Position {
-        let may_loop = call.used > self.allowance(call, self.costs(call));
+        let may_loop = call.used > self.allowance(call, self.costs(&call.terms));
         let sequence = call.place.filter(|_| may_loop).map_or(Sequence::OldestFirst(number), Sequence::RoundRobin);
         // Its wait may have ended with a lock that calls with clients need.
         let spare = if self.is_overloaded(now) { SpareTurn::Stranded } else { SpareTurn::Further };
@@ -320,7 +368,7 @@ impl Queue {
     fn is_late(&self, call: &Call, costs: Option<Costs>, now: Time) -> bool {
         let (Some(time), speed @ f64::MIN_POSITIVE..) = (self.time(call, now), self.share.speed) else { return false };
         let is_for_response = call.terms.present_limits().response.is_some_and(|limit| Some(limit) == call.terms.limit());
-        let costs = if is_for_response { self.response_costs(call) } else { costs };
+        let costs = if is_for_response { self.response_costs(&call.terms) } else { costs };
         let need = |it: Costs| it.high.saturating_sub(call.used).div_f64(speed) * 3 / 2 + it.idle * call.idle.is_zero().into();
         ((costs.is_none() || self.is_overloaded(now)) && call.queued(now) > time * 3 / 5)
             || now + costs.map_or(Duration::ZERO, need).min(time * 3 / 4) > call.arrived + time

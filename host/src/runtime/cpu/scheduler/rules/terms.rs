@@ -29,11 +29,13 @@ impl Client {
     }
 }
 
-/// One of the [`TimeLimits`].
+/// The time limit that a call would miss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Limit {
     Deadline,
     Response,
+    /// No setting, but the time after which the clients of streams have given up.
+    Patience,
 }
 
 /// The time limits of a call, as durations or as instants.

@@ -1,6 +1,7 @@
 //! What the rules promise to streams, and to calls whose clients have left.
 
 use super::simulation::{End, Job, Machine, Outcome, simulate};
+use super::workloads::DURATION;
 use super::{ALL, ENDLESS, LONG, QUOTAS, assert_served, crowd, goodput, overloads, percent, usual};
 
 const GRACE: Option<u32> = Some(10_000);
@@ -63,6 +64,42 @@ fn overload_by_responses_that_begin_at_once_keeps_the_goodput_of_impatient_clien
     }
 }
 
+/// Exports in three forms: in one piece, in rows, and after a call to an upstream.
+fn exports() -> [Job; 3] {
+    let export = Job { kind: "export", route: 1, timeout: Some(3_000), responds_after: Some(1), ..page() };
+    [export, Job { wait: Some((5, 1)), is_stream: true, ..export }, Job { wait: Some((1, 100)), ..export }]
+}
+
+#[test]
+fn overload_by_exports_or_by_pages_spares_the_others_and_keeps_the_goodput() {
+    for (export, (patience, grace)) in exports().into_iter().flat_map(|export| {
+        [(None, None), (Some(10_000), None), (Some(1_500), None), (Some(1_500), GRACE)].map(|client| (export, client))
+    }) {
+        let pages = Job { kind: "page", cost: 20, timeout: Some(3_000), ..page() };
+        for (many, few) in [(export, pages), (pages, export)] {
+            let jobs =
+                many.load(2 * ALL, 0..DURATION).chain(few.load(ALL / 5, 0..DURATION)).map(|job| Job { patience, grace, ..job });
+            let outcomes = simulate(None, jobs);
+            // Patient clients show the overload late, so the whole load counts.
+            let served = outcomes.iter().filter(|it| it.end == End::Served && it.at < DURATION);
+            let goodput = served.map(|it| it.job.cost).sum::<u32>() * 100 / (DURATION / 100 * ALL);
+            let spared = percent(&outcomes, End::Served, |job| job.kind == few.kind);
+            assert!(goodput >= 80 && spared >= 90, "{goodput}, {spared} with {patience:?}, {grace:?} for {many:?}");
+        }
+    }
+}
+
+#[test]
+fn exports_are_refused_only_while_their_clients_give_up_in_overload() {
+    for export in exports() {
+        let batch = Job { timeout: Some(8_000), ..export }.load(3 * ALL, 0..LONG);
+        assert_served(None, batch, |_| true);
+        let (overload, later) =
+            (impatient(export).load(3 * ALL, 0..LONG), export.times(200).map(|job| Job { at: 2 * LONG, ..job }));
+        assert_served(None, overload.chain(later), |job| job.patience.is_none());
+    }
+}
+
 #[test]
 fn overload_lets_each_response_finish_in_its_grace_period() {
     for (quota, capacity, load) in overloads() {
@@ -73,6 +110,15 @@ fn overload_lets_each_response_finish_in_its_grace_period() {
             assert_all_responses_finish(&outcomes);
         }
     }
+}
+
+#[test]
+fn overload_lets_a_response_finish_in_a_short_grace_period() {
+    let feed = Job { cost: 200, wait: Some((2, 100)), patience: Some(2_000), grace: Some(1_000), ..feed() };
+    let feeds = (0..100).map(|number| Job { at: number * 200, ..feed });
+    let outcomes = simulate(Some(25), Job { cost: 10, ..impatient(page()) }.load(50, 0..LONG).chain(feeds));
+    assert!(percent(&outcomes, End::FinishedInGrace, |job| job.is_stream) > 50);
+    assert_all_responses_finish(&outcomes);
 }
 
 #[test]
