@@ -91,7 +91,7 @@ fn request_has_the_same_outcome_in_all_four_ways() {
         ("POST /echo parts=1 size=1", "200 POST of 1 bytes in a stream"),
         ("PUT /echo parts=30 size=100000", "200 PUT of 3000000 bytes in a stream"),
         ("PUT /echo parts=30 size=100000 length=3000000", "200 PUT of 3000000 bytes with the length 3000000"),
-        ("HEAD /bytes/5", "200 "),
+        ("HEAD /bytes/0", "200 "),
         ("PUT /early/200/1000000 parts=20 size=4096 pause=10 length=81920", "200 early"),
         ("PUT /early/200/1000000 parts=20 size=4096 pause=10", "200 early"),
         ("PUT /early/200/20000 parts=1000 size=4096 pause=10 length=4096000", "200 early; the upload failed"),

@@ -47,8 +47,9 @@ fn own_code(why: Cause<'_>) -> Option<Error> {
     }
     if let Some(why) = why.downcast_ref::<h2::Error>() {
         // Servers end a connection after some number of requests, and do not begin those that are on their way.
-        let is_unhandled = why.is_remote() && (why.is_go_away() || why.reason() == Some(h2::Reason::REFUSED_STREAM));
-        return if is_unhandled { Some(Error::ConnectionTerminated) } else { of_io(why.get_io()?.kind()) };
+        // A stream that they reset is what a closed connection is in HTTP/1.1.
+        let is_ended = why.is_remote() && (why.is_go_away() || why.reason() != Some(h2::Reason::PROTOCOL_ERROR));
+        return if is_ended { Some(Error::ConnectionTerminated) } else { of_io(why.get_io()?.kind()) };
     }
     if why.is::<NotPublic>() {
         return Some(Error::DestinationIpProhibited);

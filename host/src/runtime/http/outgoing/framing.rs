@@ -64,20 +64,10 @@ pub(super) fn send_in_chunks(head: &mut Parts) {
     let _ = head.headers.try_insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
 }
 
-/// Waits for the first bytes of a body, and returns the whole body. `None` if it ends without any.
-pub(super) async fn unless_empty(mut body: WasiBody) -> Option<WasiBody> {
-    loop {
-        let frame = Ok(body.frame().await?.ok()?);
-        if has_content(&frame) {
-            return Some(prepend(frame, body));
-        }
-    }
-}
-
-fn has_content(frame: &Next) -> bool {
+pub(super) fn has_content(frame: &Next) -> bool {
     frame.as_ref().is_ok_and(|frame| frame.data_ref().is_some_and(|bytes| !bytes.is_empty()))
 }
 
-fn prepend(first: Next, rest: WasiBody) -> WasiBody {
+pub(super) fn prepend(first: Next, rest: WasiBody) -> WasiBody {
     WasiBody::new(StreamBody::new(stream::iter([first]).chain(BodyStream::new(rest))))
 }

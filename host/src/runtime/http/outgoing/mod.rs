@@ -15,6 +15,7 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use self::client::{Pool, Pools};
 use self::connect_timeout::with_attempts;
+use self::left_out::LeftOut;
 use self::open_request::{OpenRequest, OpenRequests, Permission};
 use self::read_ahead::ReadAhead;
 use self::reply::ResponseBody;
@@ -33,6 +34,7 @@ mod connect_timeout;
 mod failure;
 mod framing;
 mod layer;
+mod left_out;
 mod open_request;
 mod read_ahead;
 mod reply;
@@ -155,7 +157,11 @@ async fn send(
         && body.size_hint().lower() == 0;
     let again = is_plain.then(|| head.clone());
     let (upload, request) = Upload::of(Request::from_parts(head, body), Arc::clone(&open));
-    let left_out = may_lose_body.then(|| upload.left_out());
+    let left_out = may_lose_body.then(|| {
+        let (left_out, content) = LeftOut::new();
+        upload.if_left_out(open.left_out.get_or_init(|| left_out).clone());
+        content
+    });
     let sending = async {
         match (attempt(pools.choose(request.uri()), request, options, &upload, &open).await, &again) {
             // A server can close an idle connection just when that is used.
@@ -172,6 +178,8 @@ async fn send(
         biased;
         Ok(body) = &mut left_out => body,
         answer = sending => {
+            // This also passes on content that has come by now.
+            open.check()?;
             left_out.close();
             match left_out.try_recv() {
                 Ok(body) => body,

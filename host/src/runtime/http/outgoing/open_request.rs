@@ -1,12 +1,13 @@
 //! A request from its start until its guest has read or dropped the reply: what it counts for, and whether its host is allowed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use http::Uri;
 use http::uri::Scheme;
 use wasmtime_wasi_http::Error;
 
+use super::left_out::LeftOut;
 use crate::account::{Account, MemoryShare};
 use crate::guest::PolicySource as _;
 use crate::runtime::GuestPolicy;
@@ -66,7 +67,7 @@ pub(super) struct OpenRequest {
     /// Its call names this host and port if it misses its deadline meanwhile.
     _upstream: Option<Arc<str>>,
     pub(super) permission: Option<Permission>,
-    has_unsent_body: AtomicBool,
+    pub(super) left_out: OnceLock<LeftOut>,
 }
 
 /// What a request counts for, in the limit of its instance and in the quota of its tenant.
@@ -131,13 +132,7 @@ impl OpenRequest {
         }
         requests.bytes.fetch_add(bytes, Relaxed);
         let share = Mutex::new(Share { bytes, memory });
-        Ok(Arc::new(Self {
-            requests: Arc::clone(requests),
-            share,
-            _upstream: upstream,
-            permission,
-            has_unsent_body: false.into(),
-        }))
+        Ok(Arc::new(Self { requests: Arc::clone(requests), share, _upstream: upstream, permission, left_out: OnceLock::new() }))
     }
 
     /// A request of the platform's layer. The guest's own request counts for it.
@@ -147,7 +142,7 @@ impl OpenRequest {
             share: Mutex::default(),
             _upstream: None,
             permission: Some(permission),
-            has_unsent_body: false.into(),
+            left_out: OnceLock::new(),
         })
     }
 
@@ -160,14 +155,9 @@ impl OpenRequest {
         self.requests.bytes.fetch_sub(freed, Relaxed);
     }
 
-    /// The server has answered a GET without the body that the guest has now begun to write.
-    pub(super) fn note_unsent_body(&self) {
-        self.has_unsent_body.store(true, Relaxed);
-    }
-
     /// Refuses to go on if the host was withdrawn, or if the reply is that to another request than the guest's.
     pub(super) fn check(&self) -> Result<(), Error> {
-        if self.has_unsent_body.load(Relaxed) {
+        if self.left_out.get().is_some_and(LeftOut::is_lost) {
             return Err(Error::HttpRequestLengthRequired);
         }
         self.permission.as_ref().map_or(Ok(()), Permission::check)

@@ -1,7 +1,7 @@
 //! The body of a guest's request: how far it is sent, and what becomes of a rest that no server wants.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper_util::client::legacy::connect::CaptureConnection;
 use tokio::runtime::Handle;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use super::left_out::LeftOut;
 use super::open_request::OpenRequest;
+use super::socket;
 use super::streams::Stream;
-use super::{framing, socket};
 use crate::clock::after;
 use crate::util::lock;
 
@@ -51,19 +52,6 @@ fn discard_rest(mut body: WasiBody, is_bounded: bool) {
     {
         runtime.spawn(async move { while matches!(body.frame().await, Some(Ok(_))) && is_bounded {} });
     }
-}
-
-/// Takes the body of a GET that hyper has left out. If it has content after all, the request is sent again, or its reply fails.
-fn watch_for_content(body: WasiBody, again: oneshot::Sender<WasiBody>, request: Weak<OpenRequest>) {
-    let Ok(runtime) = Handle::try_current() else { return };
-    runtime.spawn(async move {
-        if let Some(body) = framing::unless_empty(body).await
-            && again.send(body).is_err()
-            && let Some(request) = request.upgrade()
-        {
-            request.note_unsent_body();
-        }
-    });
 }
 
 /// An extension of a success that has arrived before the end of its upload. It tells whether the rest was sent.
@@ -102,8 +90,8 @@ struct Sent {
     unsent: Option<WasiBody>,
     response: Option<Responded>,
     reports_delivery: Option<watch::Sender<Option<bool>>>,
-    /// Gets the body if hyper leaves it out, and it has content.
-    again: Option<oneshot::Sender<WasiBody>>,
+    /// Takes the body if hyper drops it without a poll.
+    left_out: Option<LeftOut>,
     /// When the last part or the end was passed on.
     at: Option<Instant>,
     /// The connection's task, while it waits for the guest.
@@ -144,11 +132,8 @@ impl Upload {
         (upload.clone(), Request::from_parts(head, WasiBody::new(RequestBody(upload))))
     }
 
-    /// Gets the body if hyper leaves it out, as soon as it has content.
-    pub(super) fn left_out(&self) -> oneshot::Receiver<WasiBody> {
-        let (again, left_out) = oneshot::channel();
-        self.sent().again = Some(again);
-        left_out
+    pub(super) fn if_left_out(&self, left_out: LeftOut) {
+        self.sent().left_out = Some(left_out);
     }
 
     /// Notes the response. After a success with a [`Delivery`], the guest learns of a lost rest only from its writes, so these fail.
@@ -160,7 +145,10 @@ impl Upload {
     /// `None` if nothing of the upload is missing.
     fn delivery(&self) -> Option<Delivery> {
         let mut sent = self.sent();
-        let is_missing = sent.left.map_or(sent.has_content, |left| left > 0) && sent.is_whole != Some(true);
+        // Many guests end the empty body of a GET only after they have the request's result.
+        let is_empty =
+            (sent.left_out.is_some() && !sent.has_content) || sent.rest.as_ref().is_some_and(|(body, _)| body.is_end_stream());
+        let is_missing = sent.left != Some(0) && sent.is_whole != Some(true) && !is_empty;
         let (sender, receiver) = is_missing.then(|| watch::channel(sent.is_whole))?;
         sent.reports_delivery = Some(sender);
         Some(Delivery(receiver))
@@ -204,12 +192,12 @@ impl Upload {
     /// Sends no more. False if there was nothing left to send.
     fn abandon(&self) -> bool {
         let mut sent = self.sent();
-        let Some((body, open)) = sent.rest.take() else { return false };
+        let Some((body, _open)) = sent.rest.take() else { return false };
         (sent.is_abandoned, sent.watchdog) = (true, None);
-        sent.end(body.is_end_stream());
-        let (waiter, again) = (sent.waiter.take(), sent.again.take());
-        match again.filter(|_| sent.at.is_none()) {
-            Some(again) => watch_for_content(body, again, Arc::downgrade(&open)),
+        let (waiter, left_out) = (sent.waiter.take(), sent.left_out.take().filter(|_| sent.at.is_none()));
+        sent.end(body.is_end_stream() || left_out.is_some());
+        match left_out {
+            Some(left_out) => left_out.watch(body),
             // hyper does not ask for the end of a body that has reached its length.
             None if sent.is_whole == Some(true) => discard_rest(body, sent.is_bounded),
             None => sent.unsent = Some(body),
