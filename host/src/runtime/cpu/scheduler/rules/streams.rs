@@ -47,7 +47,7 @@ impl Streams {
     /// A client has given up a stream that was waiting for threads, `after` this time. Below the capacity, that changes nothing.
     pub(super) fn count_loss(&mut self, after: Duration, now: Time) {
         if self.wait(now) > after.max(PATIENCE / 2) {
-            (self.patience, self.promised_until) = (Some(after), now + after);
+            (self.patience, self.promised_until) = (Some(after), now + after.min(PATIENCE));
         }
     }
 
@@ -55,12 +55,30 @@ impl Streams {
     pub(super) fn admit(&mut self, time: Duration, now: Time) -> bool {
         let wait = self.wait(now);
         self.patience.take_if(|_| wait.is_zero());
-        let admits = self.patience.is_none_or(|patience| wait <= patience / 2);
-        self.promised_until = self.promised_until.max(now) + time * admits.into();
+        // A stream also pauses and shares its time. With half of the patience, clients still give up.
+        let admits = self.patience.is_none_or(|patience| wait <= patience / 3);
+        // Cancelled streams have made the promise too long. A stream that pauses for longer than this is a feed.
+        let latest = now + self.queued + PATIENCE;
+        self.promised_until = (self.promised_until.max(now) + time * admits.into()).min(latest);
         admits
     }
 
     fn wait(&self, now: Time) -> Duration {
         self.promised_until.saturating_sub(now).max(self.queued)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn streams_that_were_cancelled_long_ago_cause_no_refusal() {
+        let mut streams = Streams::default();
+        assert!((0..1_000).all(|_| streams.admit(SECOND, Time::ZERO)));
+        streams.count_loss(SECOND, 60 * SECOND);
+        assert!(streams.admit(SECOND, 60 * SECOND));
     }
 }

@@ -1,4 +1,4 @@
-//! What the rules promise to streams, and to calls whose clients have left.
+//! What the rules promise to streams, and to calls whose clients have left. `cargo xtask release-check scheduler` runs the slow tests.
 
 use super::simulation::{End, Job, Machine, Outcome, simulate};
 use super::workloads::DURATION;
@@ -39,6 +39,7 @@ fn feeds_below_the_capacity_are_all_served() {
 }
 
 #[test]
+#[ignore = "a named check"]
 fn overload_with_a_grace_period_serves_as_much_as_without() {
     for (quota, capacity, load) in overloads() {
         let mut kinds = vec![page(), Job { deadline: Some(5_000), ..page() }, Job { wait: Some((1, 200)), ..page() }];
@@ -71,6 +72,7 @@ fn exports() -> [Job; 3] {
 }
 
 #[test]
+#[ignore = "a named check"]
 fn overload_by_exports_or_by_pages_spares_the_others_and_keeps_the_goodput() {
     for (export, (patience, grace)) in exports().into_iter().flat_map(|export| {
         [(None, None), (Some(10_000), None), (Some(1_500), None), (Some(1_500), GRACE)].map(|client| (export, client))
@@ -101,6 +103,7 @@ fn exports_are_refused_only_while_their_clients_give_up_in_overload() {
 }
 
 #[test]
+#[ignore = "a named check"]
 fn overload_lets_each_response_finish_in_its_grace_period() {
     for (quota, capacity, load) in overloads() {
         for pages in [page(), impatient(page()), Job { timeout: Some(3_000), ..page() }] {
