@@ -55,8 +55,8 @@ impl Streams {
     pub(super) fn admit(&mut self, time: Duration, now: Time) -> bool {
         let wait = self.wait(now);
         self.patience.take_if(|_| wait.is_zero());
-        // A stream also pauses and shares its time. With half of the patience, clients still give up.
-        let admits = self.patience.is_none_or(|patience| wait <= patience / 3);
+        // A stream also pauses and shares its time. With a third of the patience, clients still give up.
+        let admits = self.patience.is_none_or(|patience| wait <= patience / 4);
         // Cancelled streams have made the promise too long. A stream that pauses for longer than this is a feed.
         let latest = now + self.queued + PATIENCE;
         self.promised_until = (self.promised_until.max(now) + time * admits.into()).min(latest);
