@@ -170,7 +170,7 @@ impl Queue {
         let is_long = self.competing() > cores.ceil();
         let mut limits_at_risk = limits.in_order().filter(|_| is_long);
         let missed = limits_at_risk.find(|(limit, time)| self.backlog(*limit).refuses(route, *time, cores, is_shedding));
-        if let Some(cost) = self.cost_of_stream(&terms).filter(|_| missed.is_none() && cores > 0.0)
+        if let Some(cost) = self.cost_of_stream(&terms).filter(|cost| missed.is_none() && cores > 0.0 && *cost > self.whole.cheap)
             && !self.streams.admit(cost.div_f64(cores), now)
         {
             return Some(Limit::Patience);

@@ -20,6 +20,8 @@ pub(super) struct Streams {
     queued: Duration,
     /// Clients give up their streams after this time. `None` once the streams have caught up.
     patience: Option<Duration>,
+    /// The time of the most expensive stream since clients gave up. Refusals keep such streams out of the queue, so the queue cannot tell it.
+    longest: Duration,
 }
 
 impl Streams {
@@ -55,8 +57,9 @@ impl Streams {
     pub(super) fn admit(&mut self, time: Duration, now: Time) -> bool {
         let wait = self.wait(now);
         self.patience.take_if(|_| wait.is_zero());
+        self.longest = if self.patience.is_some() { self.longest.max(time) } else { time };
         // A stream also pauses and shares its time. With a third of the patience, clients still give up.
-        let admits = self.patience.is_none_or(|patience| wait <= patience / 4);
+        let admits = time <= self.longest / 4 || self.patience.is_none_or(|patience| wait <= patience / 4);
         // Cancelled streams have made the promise too long. A stream that pauses for longer than this is a feed.
         let latest = now + self.queued + PATIENCE;
         self.promised_until = (self.promised_until.max(now) + time * admits.into()).min(latest);

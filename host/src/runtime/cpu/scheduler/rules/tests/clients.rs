@@ -92,6 +92,15 @@ fn overload_by_exports_or_by_pages_spares_the_others_and_keeps_the_goodput() {
 }
 
 #[test]
+fn overload_by_exports_spares_a_cheap_stream() {
+    let [export, rows, _] = exports().map(impatient);
+    let cheap = Job { kind: "cheap", route: 2, cost: 4, wait: Some((1, 1)), ..rows };
+    let outcomes = simulate(None, export.load(2 * ALL, 0..LONG).chain(cheap.load(2, 0..LONG)));
+    let is_refused = |kind| outcomes.iter().any(|it| it.job.kind == kind && it.end == End::RefusedAtOnce);
+    assert!(is_refused("export") && !is_refused("cheap"));
+}
+
+#[test]
 fn exports_are_refused_only_while_their_clients_give_up_in_overload() {
     for export in exports() {
         let batch = Job { timeout: Some(8_000), ..export }.load(3 * ALL, 0..LONG);
