@@ -85,7 +85,8 @@ fn refused_request_is_not_logged_as_stopped_and_the_log_counts_departed_clients(
 #[test]
 fn refusal_for_overload_names_the_timeout_of_serve() {
     let serving = with_config("quotas.cores = 0.05", &["--timeout", "4s"]);
-    // The host may have to see calls end before it refuses any.
+    // The host refuses only calls whose cost it knows. On a slow machine, no call of a burst would end and show that.
+    until("a call that ends", || serving.get("/steps/2000000", "").starts_with("HTTP/1.1 200"));
     until("a refusal", || {
         let requests: Vec<_> = (0..100).map(|_| serving.send("GET", "/steps/2000000", "")).collect();
         requests.into_iter().any(|request| std::io::read_to_string(request).unwrap().starts_with("HTTP/1.1 503"))
