@@ -12,6 +12,7 @@ pub(crate) fn relay(asked: &Fields) -> Result<String, ErrorCode> {
     let (headers, options) = (Fields::new(), RequestOptions::new());
     text("length").inspect(|length| headers.append("content-length", length.as_bytes()).unwrap());
     options.set_first_byte_timeout(number("first-byte").map(|millis| millis * 1_000_000)).unwrap();
+    options.set_between_bytes_timeout(number("between-bytes").map(|millis| millis * 1_000_000)).unwrap();
     let request = OutgoingRequest::new(headers);
     request.set_method(&Method::Other(text("method").unwrap())).unwrap();
     request.set_scheme(Some(&if text("scheme").unwrap() == "https" { Scheme::Https } else { Scheme::Http })).unwrap();

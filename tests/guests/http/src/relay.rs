@@ -13,6 +13,7 @@ pub(crate) async fn relay(asked: &Fields) -> Result<String, ErrorCode> {
     let (headers, options) = (Fields::new(), RequestOptions::new());
     text("length").inspect(|length| headers.append("content-length", length.as_bytes()).unwrap());
     options.set_first_byte_timeout(number("first-byte").map(|millis| millis * MILLISECOND)).unwrap();
+    options.set_between_bytes_timeout(number("between-bytes").map(|millis| millis * MILLISECOND)).unwrap();
     let ((body, contents), (end, trailers)) = (number("parts").map(|_| wit_stream::new()).unzip(), wit_future::new(|| Ok(None)));
     let (request, transmitted) = Request::new(headers, contents, trailers, Some(options));
     request.set_method(&Method::Other(text("method").unwrap())).unwrap();

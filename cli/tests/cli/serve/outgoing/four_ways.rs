@@ -20,12 +20,15 @@ const AT_ONCE: usize = 9 * STREAMS as usize + 3;
 
 async fn answer(request: http::Request<Incoming>) -> Result<http::Response<Reply>, h2::Error> {
     static TOGETHER: LazyLock<tokio::sync::Barrier> = LazyLock::new(|| tokio::sync::Barrier::new(AT_ONCE));
+    static IS_UP: AtomicBool = AtomicBool::new(false);
     let whole = |bytes: Vec<u8>| Full::from(bytes).map_err(|never| match never {}).boxed_unsync();
     let (head, mut body) = request.into_parts();
     let (mut reply, path) = (http::Response::builder(), head.uri.path().split('/').skip(1).collect::<Vec<_>>());
     let body = match path[..] {
         ["echo"] => {
             let framing = match head.headers.get("content-length") {
+                // hyper adds that length for HTTP/2.
+                Some(length) if length == "0" && head.method == "OPTIONS" => "without a body".to_owned(),
                 Some(length) => format!("with the length {}", length.to_str().unwrap()),
                 None if body.is_end_stream() => "without a body".to_owned(),
                 None => "in a stream".to_owned(),
@@ -56,6 +59,9 @@ async fn answer(request: http::Request<Incoming>) -> Result<http::Response<Reply
             let later = stream::once(tokio::time::sleep(Duration::from_millis(200))).map(|()| Err(std::io::Error::other("cut")));
             StreamBody::new(stream::iter([Ok(Frame::data("half".into()))]).chain(later)).boxed_unsync()
         }
+        ["stall"] => StreamBody::new(stream::iter([Ok(Frame::data("half".into()))]).chain(stream::pending())).boxed_unsync(),
+        // Ends every second request without an answer.
+        ["flaky"] if IS_UP.fetch_not(Relaxed) => whole("up".into()),
         ["together"] => {
             TOGETHER.wait().await;
             whole("together".into())
@@ -69,7 +75,7 @@ async fn answer(request: http::Request<Incoming>) -> Result<http::Response<Reply
 fn serving(backend: &Backend, guest: &str) -> Serving {
     let guest = component(guest);
     let mut command = bellwether(&["serve", guest.to_str().unwrap(), "--listen", "127.0.0.1:0", "--allow", "127.0.0.1:*"]);
-    Serving::of(command.env("SSL_CERT_FILE", backend.certificate.path()))
+    Serving::of(command.args(["--timeout", "2m"]).env("SSL_CERT_FILE", backend.certificate.path()))
 }
 
 /// `order` is a method, a path, and settings of the guest as `name=value`.
@@ -88,6 +94,13 @@ fn request_has_the_same_outcome_in_all_four_ways() {
         ("GET /echo parts=1 size=50 length=50", "200 GET of 50 bytes with the length 50"),
         ("DELETE /echo parts=3 size=50", "200 DELETE of 150 bytes in a stream"),
         ("POST /echo parts=0 size=0 length=0", "200 POST of 0 bytes with the length 0"),
+        ("POST /echo", "200 POST of 0 bytes with the length 0"),
+        ("POST /echo parts=0 size=0", "200 POST of 0 bytes with the length 0"),
+        ("POST /echo parts=1 size=1 pause=300", "200 POST of 1 bytes in a stream"),
+        ("PUT /echo", "200 PUT of 0 bytes with the length 0"),
+        ("PATCH /echo", "200 PATCH of 0 bytes with the length 0"),
+        ("DELETE /echo parts=0 size=0", "200 DELETE of 0 bytes without a body"),
+        ("OPTIONS /echo parts=0 size=0", "200 OPTIONS of 0 bytes without a body"),
         ("POST /echo parts=1 size=1", "200 POST of 1 bytes in a stream"),
         ("PUT /echo parts=30 size=100000", "200 PUT of 3000000 bytes in a stream"),
         ("PUT /echo parts=30 size=100000 length=3000000", "200 PUT of 3000000 bytes with the length 3000000"),
@@ -101,12 +114,20 @@ fn request_has_the_same_outcome_in_all_four_ways() {
         ("GET /head/12000", "200 large"),
         ("GET /cut", "ErrorCode::HttpResponseIncomplete"),
         ("POST /hang-up parts=1 size=20 length=20", "ErrorCode::ConnectionTerminated"),
+        // A GET is sent once more. A POST is not, so the second one gets the answer.
+        ("GET /flaky", "200 up"),
+        ("POST /flaky", "ErrorCode::ConnectionTerminated"),
+        ("POST /flaky", "200 up"),
+        ("GET /hang-up", "ErrorCode::ConnectionTerminated"),
         ("GET /never first-byte=100", "ErrorCode::ConnectionReadTimeout"),
+        ("GET /stall between-bytes=100", "ErrorCode::ConnectionReadTimeout"),
+        ("GET /echo authority=localhost:1", "ErrorCode::HttpRequestDenied"),
     ]
     .map(|(order, outcome)| (order.to_owned(), outcome.to_owned()))
     .into();
     table
         .extend([AHEAD - 1, AHEAD, AHEAD + 1, 3_000_000].map(|size| (format!("GET /bytes/{size}"), format!("200 {size} bytes"))));
+    table.push((format!("GET /echo authority=127.0.0.1:{}", free_port()), "ErrorCode::ConnectionRefused".to_owned()));
     let (backend, mut wrong) = (Backend::with(answer), Vec::new());
     for guest in ["test-http-0-2", "test-http"] {
         let serving = serving(&backend, guest);
@@ -114,6 +135,13 @@ fn request_has_the_same_outcome_in_all_four_ways() {
             for (order, expected) in &table {
                 let outcome = relay(&serving, way, order);
                 if outcome != *expected {
+                    wrong.push(format!("{guest}, {}, {order}: {outcome}", way.0));
+                }
+            }
+            // The server must not take a part of a body for the whole.
+            for order in ["PUT /echo parts=1 size=50 length=51", "PUT /echo parts=2 size=50 length=51"] {
+                let outcome = relay(&serving, way, order);
+                if !outcome.starts_with("ErrorCode::") {
                     wrong.push(format!("{guest}, {}, {order}: {outcome}", way.0));
                 }
             }
@@ -142,9 +170,8 @@ fn requests_beyond_the_streams_of_a_connection_reach_their_server() {
     });
 }
 
-#[test]
-fn silent_connection_of_http_2_costs_one_request() {
-    let backend = Backend::with(answer);
+/// The address of a balancer, and a flag that has it drop all bytes of its first connection.
+fn balancer_of(backend: &Backend) -> (String, Arc<AtomicBool>) {
     let (listener, is_lost) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicBool::new(false)));
     let (balancer, target, loses) = (listener.local_addr().unwrap().to_string(), backend.secure.clone(), Arc::clone(&is_lost));
     std::thread::spawn(move || {
@@ -160,6 +187,25 @@ fn silent_connection_of_http_2_costs_one_request() {
             }
         }
     });
+    (balancer, is_lost)
+}
+
+#[test]
+#[ignore = "it waits for 50 s: the check `pings` runs it"]
+fn ping_ends_a_request_without_a_timeout_on_a_silent_connection() {
+    let backend = Backend::with(answer);
+    let (balancer, is_lost) = balancer_of(&backend);
+    let (serving, way) = (serving(&backend, "test-http"), ("https", &*balancer));
+    assert_eq!(relay(&serving, way, "GET /bytes/1"), "200 x");
+    is_lost.store(true, Relaxed);
+    assert_eq!(relay(&serving, way, "POST /echo"), "ErrorCode::ConnectionTerminated");
+    assert_eq!(relay(&serving, way, "GET /bytes/1"), "200 x");
+}
+
+#[test]
+fn silent_connection_of_http_2_costs_one_request() {
+    let backend = Backend::with(answer);
+    let (balancer, is_lost) = balancer_of(&backend);
     let (serving, way) = (serving(&backend, "test-http"), ("https", &*balancer));
     assert_eq!(relay(&serving, way, "GET /bytes/1"), "200 x");
     is_lost.store(true, Relaxed);

@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use tokio::time::timeout;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-/// How long the head of a DELETE waits to see whether its body is empty. Guests end an empty body right after they have sent it.
+/// How long the head of a request waits to see whether its body is empty. Guests end an empty body right after they have sent it.
 const EMPTY_BODY_WAIT: Duration = Duration::from_millis(100);
 
 type Next = Result<Frame<bytes::Bytes>, Error>;
@@ -21,16 +21,19 @@ pub(super) async fn framed(request: Request<WasiBody>) -> Request<WasiBody> {
     let (mut head, mut body) = request.into_parts();
     match head.method {
         _ if head.headers.contains_key(CONTENT_LENGTH) => {}
-        Method::POST | Method::PUT | Method::PATCH if body.is_end_stream() => {
-            // Fails only for a head with 32,768 headers.
-            let _ = head.headers.try_insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
-        }
-        Method::DELETE | Method::OPTIONS if body.size_hint().exact().is_none() => {
-            body = match timeout(EMPTY_BODY_WAIT, body.frame()).await {
-                Ok(None) => WasiBody::default(),
-                Ok(Some(first)) => prepend(first, body),
-                Err(_) => body,
-            };
+        // WASI 0.3 does not tell that a request has no body, because its trailers are still to come.
+        Method::POST | Method::PUT | Method::PATCH | Method::DELETE | Method::OPTIONS => {
+            if !body.is_end_stream() && body.size_hint().exact().is_none() {
+                body = match timeout(EMPTY_BODY_WAIT, body.frame()).await {
+                    Ok(None) => WasiBody::default(),
+                    Ok(Some(first)) => prepend(first, body),
+                    Err(_) => body,
+                };
+            }
+            if body.is_end_stream() && !matches!(head.method, Method::DELETE | Method::OPTIONS) {
+                // Fails only for a head with 32,768 headers.
+                let _ = head.headers.try_insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+            }
         }
         // A GET does not wait, because many guests end its empty body only after the response.
         _ if may_lose_body(&head, &body) => {
