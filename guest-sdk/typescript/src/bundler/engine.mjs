@@ -12,6 +12,7 @@ import { withCache } from "./engine-cache.mjs";
 import { withFailureReports } from "./failures.mjs";
 import { neededFeatures } from "./optional-http.mjs";
 import { keepingEntropy, withRandomNumbers } from "./random.mjs";
+import { checkSizeAtExit } from "./size.mjs";
 import { explainBuildErrors } from "./source-lines.mjs";
 import { enableWarmUp, withStandInHook } from "./warm-up.mjs";
 import { checkExports, readTypes } from "./world.mjs";
@@ -45,4 +46,5 @@ export async function cacheEngine() {
   };
   explainBuildErrors();
   enableWarmUp();
+  checkSizeAtExit();
 }

@@ -1,14 +1,13 @@
 // What the `bundle.mjs` of a project gives jco. It runs under Node.js without a bundler, so its types are in comments.
 
-import console from "node:console";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { URL, fileURLToPath } from "node:url";
 
 import { findSetting } from "./added-imports.mjs";
+import { warnOfIntl } from "./intl.mjs";
 import { needingNode, replaceNodeModules } from "./node-modules.mjs";
 import { findFetch } from "./optional-http.mjs";
-import { packageOf } from "./packages.mjs";
 import { recordSourceLines } from "./source-lines.mjs";
 import { warmUpModules } from "./warm-up.mjs";
 import { webBuildsForComponent } from "./web-builds.mjs";
@@ -51,7 +50,7 @@ export function bundleOptions({ optionalHttp = false, emptyModules = [], setting
       !hasEnvironment && warnOfEnvironment(),
       optionalHttp && [findFetch(), copyWit()],
       fitPackages(world, emptyModules),
-      warnOfTimeZones(),
+      warnOfIntl(),
       settingsFromEnvironment && imports("wasi:config/store@") && findSetting(),
       recordSourceLines(),
       keepBundle(resolve("build/component.js")),
@@ -94,23 +93,6 @@ function fitPackages(world, emptyModules) {
       const needsNode = needingNode(world, options.resolve?.alias ?? {});
       plugins.splice(at, 0, webBuildsForComponent(needsNode, options.resolve), replaceNodeModules(needsNode, emptyModules));
       return { ...options, plugins };
-    },
-  };
-}
-
-/** These packages catch the error of the missing `Intl`, and go on with NaN. */
-function warnOfTimeZones() {
-  return {
-    name: "bellwether-time-zones",
-    /** @type {(options: unknown, bundle: Record<string, import("./optional-http.mjs").Output>) => void} */
-    generateBundle(_, bundle) {
-      const modules = Object.values(bundle).flatMap(({ modules = {} }) => Object.entries(modules));
-      if (modules.some(([id]) => packageOf(id)?.name.startsWith("@formatjs/"))) return;
-      const users = modules.flatMap(([id, { code }]) => (code?.includes("Intl.DateTimeFormat") ? [packageOf(id)?.name] : []));
-      for (const name of ["@date-fns/tz", "date-fns-tz"].filter((known) => users.includes(known))) {
-        const problem = `the package "${name}" needs Intl, which a component does not have, so a zone such as "Europe/Oslo" gives NaN`;
-        console.warn(`warning: ${problem}: give an offset such as "+02:00", or use a package with its own time zones, such as moment-timezone`);
-      }
     },
   };
 }

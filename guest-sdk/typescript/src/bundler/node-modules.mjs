@@ -11,6 +11,7 @@ import { argv, cwd } from "node:process";
 import { isOfProject, manifestOf, packageOf } from "./packages.mjs";
 
 /** @typedef {(id: string, importer: string | undefined, kind: string) => boolean} NeedsNode */
+/** @typedef {(modules: string[]) => string} Option Says how to empty these modules. */
 /** @typedef {{ id: string, importer: string, kind: string }} Import */
 /** @typedef {{ getModuleInfo(id: string): { importers: string[], dynamicImporters: string[], isEntry: boolean } | null }} Graph */
 
@@ -22,6 +23,18 @@ const PREFIXED = ["dgram", "ffi", "http2", "inspector", "sqlite", "trace_events"
 
 const MISSING = "\0bellwether-missing:";
 export const EMPTY = "\0bellwether-empty.cjs";
+
+/** Packages ask these modules about the machine while they are loaded, as for a `User-Agent`. So `emptyModules` leaves them their answers. */
+const DESCRIPTIONS = new Map([
+  [
+    "\0bellwether-empty-os.cjs",
+    `const texts = { platform: "wasi", type: "WASI", arch: "wasm32", machine: "wasm32", release: "0.0.0", version: "", hostname: "localhost",
+      homedir: "/nonexistent", tmpdir: "/tmp", endianness: "LE" };
+    module.exports = { EOL: "\\n", cpus: () => [], availableParallelism: () => 1, networkInterfaces: () => ({}) };
+    for (const [name, text] of Object.entries(texts)) module.exports[name] = () => text;`,
+  ],
+  ["\0bellwether-empty-tty.cjs", "module.exports = { isatty: () => false };"],
+]);
 
 /** @param {string} id */
 export function builtinName(id) {
@@ -57,12 +70,15 @@ export function needingNode(world, aliases) {
 export function replaceNodeModules(needsNode, emptyModules) {
   /** @type {Map<string, Import>} */
   const missing = new Map();
+  /** @type {Option} */
+  const option = (names) => `\`emptyModules: ${JSON.stringify([...emptyModules, ...names])}\``;
   return {
     name: "bellwether-node-modules",
     /** @type {(id: string, importer: string | undefined, options: { kind: string }) => unknown} */
     resolveId(id, importer = "", { kind }) {
       if (!(id.endsWith(".node") && packageOf(importer)) && !needsNode(id, importer, kind)) return null;
-      if (emptyModules.map(builtinName).includes(builtinName(id))) return EMPTY;
+      const description = `\0bellwether-empty-${builtinName(id)}.cjs`;
+      if (emptyModules.map(builtinName).includes(builtinName(id))) return DESCRIPTIONS.has(description) ? description : EMPTY;
       if (builtinName(id) === "process") return "\0jco-node-builtin:process-globals";
       const key = `${MISSING}${kind} ${id} ${relative(cwd(), importer)}.cjs`;
       missing.set(key, { id, importer, kind });
@@ -71,13 +87,15 @@ export function replaceNodeModules(needsNode, emptyModules) {
     /** @type {(key: string) => string | null} */
     load(key) {
       const found = missing.get(key);
-      if (found === undefined) return key === EMPTY ? "module.exports = {};" : null;
-      return `module.exports = {};\nthrow new Error(${JSON.stringify(explain([found.importer], [found.id]))});`;
+      if (found === undefined) return key === EMPTY ? "module.exports = {};" : (DESCRIPTIONS.get(key) ?? null);
+      // Only the end of the build knows all modules that the option has to name.
+      const text = explain([found.importer], [found.id], () => "that the build's warning has");
+      return `module.exports = {};\nthrow new Error(${JSON.stringify(text)});`;
     },
     /** @type {(this: Graph, options: unknown, bundle: Record<string, import("./optional-http.mjs").Output>) => void} */
     generateBundle(_, bundle) {
       const modules = Object.values(bundle).flatMap(({ modules = {} }) => Object.entries(modules));
-      const reports = reportsOf(this, modules.flatMap(([key, { code }]) => (code ? (missing.get(key) ?? []) : [])));
+      const reports = reportsOf(this, modules.flatMap(([key, { code }]) => (code ? (missing.get(key) ?? []) : [])), option);
       for (const { isCertain, text } of reports) if (!isCertain) console.warn(`warning: ${text}`);
       const refusals = reports.flatMap(({ isCertain, text }) => (isCertain ? [text] : []));
       if (refusals.length > 0) throw Object.assign(new Error(refusals.join("\n")), { stack: refusals.join("\n") });
@@ -86,7 +104,7 @@ export function replaceNodeModules(needsNode, emptyModules) {
     /** @type {(this: Graph, error: Error) => void} */
     renderError({ message }) {
       if (!/MISSING_EXPORT[^]*node_modules/.test(message)) return;
-      for (const { text } of reportsOf(this, [...missing.values()])) console.warn(`warning: ${text}`);
+      for (const { text } of reportsOf(this, [...missing.values()], option)) console.warn(`warning: ${text}`);
     },
   };
 }
@@ -95,8 +113,9 @@ export function replaceNodeModules(needsNode, emptyModules) {
  * One report for each package that the author has imported. It is certain if the top of a module is known to need Node.js.
  * @param {Graph} graph
  * @param {Import[]} imports
+ * @param {Option} option
  */
-function reportsOf(graph, imports) {
+function reportsOf(graph, imports, option) {
   /** @type {Map<string, { paths: string[], ids: string[], isCertain: boolean }>} */
   const users = new Map();
   for (const { id, importer, kind } of imports) {
@@ -106,7 +125,7 @@ function reportsOf(graph, imports) {
     const isNeeded = eager !== undefined && kind === "import-statement";
     users.set(subjectOf(path), { paths: [...paths, ...path], ids: [...ids, id], isCertain: isCertain || isNeeded });
   }
-  return [...users.values()].map(({ paths, ids, isCertain }) => ({ isCertain, text: explain(paths, ids) }));
+  return [...users.values()].map(({ paths, ids, isCertain }) => ({ isCertain, text: explain(paths, ids, option) }));
 }
 
 /**
@@ -137,8 +156,9 @@ function subjectOf(path) {
 /**
  * @param {string[]} paths The modules through which the imports are reached.
  * @param {string[]} ids
+ * @param {Option} option
  */
-function explain(paths, ids) {
+function explain(paths, ids, option) {
   const subject = subjectOf(paths);
   if (ids.some((id) => id.endsWith(".node")) || isNative(paths.map(packageOf).find((found) => found !== undefined)?.folder)) {
     return `${subject} needs a native addon, which a component cannot load: choose a package in plain JavaScript`;
@@ -148,7 +168,7 @@ function explain(paths, ids) {
   const remedy = names.some((name) => NETWORK.includes(name))
     ? "use `fetch`, or a package that does"
     : "choose a package for browsers or edge runtimes";
-  return `${needs}: ${remedy}. If that code never runs, give \`bundleOptions\` in bundle.mjs the option \`emptyModules: ${JSON.stringify(names)}\``;
+  return `${needs}: ${remedy}. If that code never runs, give \`bundleOptions\` in bundle.mjs the option ${option(names)}`;
 }
 
 /** @param {string | undefined} folder */

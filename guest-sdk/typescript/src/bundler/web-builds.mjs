@@ -2,9 +2,11 @@
 //
 // The condition `browser` for all packages would break those whose usual build works, and whose other one needs a DOM.
 
+import { readFileSync, statSync } from "node:fs";
 import { isBuiltin } from "node:module";
-import { dirname, isAbsolute } from "node:path";
+import { dirname, isAbsolute, join } from "node:path";
 import { cwd } from "node:process";
+import { URL, fileURLToPath } from "node:url";
 
 import { EMPTY, NETWORK, builtinName } from "./node-modules.mjs";
 import { importTool, isOfProject, manifestOf, packageOf } from "./packages.mjs";
@@ -32,10 +34,37 @@ export function webBuildsForTests() {
   const { devDependencies = {} } = manifestOf(cwd());
   /** @type {NeedsNode} */
   const connects = (id) => NETWORK.includes(builtinName(id));
-  return webBuilds(async (usual, web) => {
+  const plugin = webBuilds(async (usual, web) => {
     if ((packageOf(usual)?.name ?? "") in devDependencies || !(await tryBundle(usual, { platform: "node" }, connects)).hasImport) return false;
     return /\bfetch\b/.test((await tryBundle(web, { platform: "browser", resolve: WEB }, connects)).code);
   });
+  return [globalForm(devDependencies), plugin];
+}
+
+/**
+ * A package's variant for browsers can be just the global `FormData`. `fetch` would send the form of its variant for Node.js as a text.
+ * @param {object} tools The packages that keep that variant.
+ */
+function globalForm(tools) {
+  const [standIn, source] = ["\0bellwether-form.cjs", fileURLToPath(new URL("../testing/form.ts", import.meta.url))];
+  return {
+    name: "bellwether-global-form",
+    /** @type {(id: string, importer: string | undefined) => string | null} */
+    resolveId(id, importer) {
+      if (!isOfProject(importer) || packageOf(importer) !== undefined || id in tools || !/^[\w@]/.test(id)) return null;
+      const folder = join(cwd(), "node_modules", id);
+      const { browser } = manifestOf(folder);
+      const file = typeof browser === "string" ? [browser, `${browser}.js`].map((name) => join(folder, name)).find(isFile) : undefined;
+      return file !== undefined && /^module\.exports = [^;{]*\bself\.FormData\b/m.test(readFileSync(file, "utf8")) ? standIn : null;
+    },
+    /** @type {(id: string) => string | null} */
+    load: (id) => (id === standIn ? `module.exports = require(${JSON.stringify(source)}).ComponentForm;` : null),
+  };
+}
+
+/** @param {string} path */
+function isFile(path) {
+  return statSync(path, { throwIfNoEntry: false })?.isFile() ?? false;
 }
 
 /** @param {(usual: string, web: string) => Promise<boolean>} prefersWeb Gets the two entries of a package. */

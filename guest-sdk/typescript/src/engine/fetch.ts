@@ -5,6 +5,7 @@
 
 import { track } from "../background";
 import { type Fetch, type Options, checkRedirect, follow, received, untilAborted } from "../fetch-rules";
+import { knownBody } from "./body-kinds";
 import { bytesOf } from "./bytes";
 import { sendByEngine } from "./engine-client";
 import { Exchange } from "./exchange";
@@ -53,7 +54,7 @@ async function optionsOf(request: Request | undefined, given: RequestInit): Prom
   const { method = request?.method ?? "GET", signal = request?.signal, body: own } = given;
   if (!METHOD.test(method)) throw new TypeError(`${JSON.stringify(method)} is no method of HTTP: give one such as "POST"`);
   const owner = own === undefined || own === null ? request : given instanceof Request ? given : undefined;
-  const content = (owner ? unusedBodyOf(owner) : own) ?? undefined;
+  const content = (owner ? unusedBodyOf(owner) : knownBody(own)) ?? undefined;
   if (content !== undefined && /^(GET|HEAD)$/i.test(method)) throw new TypeError(`a ${method} request has no body: give a method such as "POST"`);
   const headers = headersFor(content, given.headers ?? request?.headers, owner);
   // Some APIs refuse a request without these.

@@ -13,6 +13,7 @@ import { replaceFetch } from "./fetch";
 import { IS_DEFAULT_ENGINE } from "./kind";
 import { warnOfLocales } from "./locales";
 import { repairMessages } from "./messages";
+import { repairPerformance } from "./performance";
 import { provideProcessEnv } from "./settings";
 import { repairStreams } from "./streams";
 import { repairUrls } from "./url";
@@ -29,6 +30,7 @@ if (IS_DEFAULT_ENGINE) {
   repairDecompression();
   repairUrls();
   repairBuffer();
+  repairPerformance();
   provideProcessEnv();
 }
 

@@ -1,6 +1,7 @@
 // Making requests and responses, with their headers and forms.
 
 import { checkRedirect } from "../fetch-rules";
+import { isForeignBlob, isForm, knownBody, knownField, streamOfBlob, withFields } from "./body-kinds";
 import { wrapConstructor, wrapMethod } from "./wrap";
 
 /** What the engine's `Request` forgets. */
@@ -13,9 +14,7 @@ interface Details {
 const details = new WeakMap<object, Details>();
 
 export function repairMessages(): void {
-  wrapConstructor(Response, (create, body?: BodyInit, init?: ResponseInit) =>
-    isForm(body) ? withForm(body, init?.headers, (safe) => create(safe, init)) : create(body, init),
-  );
+  wrapConstructor(Response, (create, body?: BodyInit, init?: ResponseInit) => withBody(knownBody(body), init?.headers, (safe) => create(safe, init)));
   wrapConstructor(Request, createRequest);
   wrapMethod(Request.prototype, "clone", (request, clone) => withDetails(clone() as Request, request.redirect, hasStream(request)));
   Object.defineProperty(Request.prototype, "redirect", {
@@ -31,6 +30,9 @@ export function repairMessages(): void {
   );
   repairHeaders();
   wrapMethod(FormData.prototype, "set", setField);
+  for (const method of ["append", "set"] as const) {
+    wrapMethod(FormData.prototype, method, (_, add, name: string, ...field: Parameters<typeof knownField>) => add(name, ...knownField(...field)));
+  }
 }
 
 export function hasStream(request: object | undefined): boolean {
@@ -40,10 +42,6 @@ export function hasStream(request: object | undefined): boolean {
 function withDetails(request: Request, redirect: RequestRedirect, hasStream: boolean): Request {
   if (hasStream || redirect !== "follow") details.set(request, { redirect, hasStream });
   return request;
-}
-
-function isForm(body: unknown): body is FormData | URLSearchParams {
-  return body instanceof FormData || body instanceof URLSearchParams;
 }
 
 /**
@@ -60,7 +58,8 @@ export function headersFor(body: BodyInit | null | undefined, given: HeadersInit
 function createRequest(create: (...args: unknown[]) => Request, input: RequestInfo | URL, init?: RequestInit): Request {
   const base = input instanceof Request ? input : undefined;
   // A `Request` can serve as the options, and has no properties of its own to copy.
-  const { method, headers: given = base?.headers, signal, body: own, redirect = base?.redirect } = init ?? {};
+  const { method, headers: given = base?.headers, signal, redirect = base?.redirect } = init ?? {};
+  const own = knownBody(init?.body);
   // Libraries send streams only if the constructor reads this option.
   if (own instanceof ReadableStream) Reflect.get(init ?? {}, "duplex");
   // The engine's own pipe would trap, see `streams.ts`.
@@ -69,12 +68,20 @@ function createRequest(create: (...args: unknown[]) => Request, input: RequestIn
   const headers = body !== undefined && (owner || given instanceof Headers) ? headersFor(body, given, owner) : given;
   const make = (body: unknown) => create(input, { method, headers, signal, body });
   const isStream = body instanceof ReadableStream && (owner || init instanceof Request ? hasStream(owner ?? init) : true);
-  return withDetails(isForm(body) ? withForm(body, headers, make) : make(body), checkRedirect(redirect), isStream);
+  return withDetails(withBody(body, headers, make), checkRedirect(redirect), isStream);
 }
 
 export function unusedBodyOf(request: Request): ReadableStream<Uint8Array> | null {
   if (request.bodyUsed) throw new TypeError("the body of the request was used already: `clone` the request before its first use");
   return request.body;
+}
+
+function withBody<M extends Request | Response>(body: unknown, headers: HeadersInit | undefined, make: (body: unknown) => M): M {
+  if (isForm(body)) return withForm(body, headers, make);
+  if (!isForeignBlob(body)) return make(body);
+  const message = make(streamOfBlob(body));
+  if (body.type && !message.headers.has("content-type")) message.headers.set("content-type", body.type);
+  return message;
 }
 
 /** The engine frees the text of search parameters twice. It reads a `FormData` only later, and its boundary has slashes without quotes. */
@@ -88,11 +95,6 @@ function withForm<M extends Request | Response>(
   const quoted = (message.headers.get("content-type") ?? "").replace(/=(.*)/, '="$1"');
   message.headers.set("content-type", form instanceof FormData ? quoted : "application/x-www-form-urlencoded;charset=UTF-8");
   return message;
-}
-
-function withFields(form: FormData, fields: Iterable<[string, FormDataEntryValue]>): FormData {
-  for (const [name, value] of fields) form.append(name, value);
-  return form;
 }
 
 /** The engine keeps the later fields of the name. */

@@ -8,7 +8,14 @@ import { ECDSA, RSA } from "./crypto";
 import { compress, decompress } from "./streams";
 
 const { subtle } = crypto;
-const sentHeaders = async (server: string) => (await (await fetch(`${server}/seen`)).json()).headers;
+const sentHeaders = async (server: string, init?: RequestInit) => (await (await fetch(`${server}/seen`, init)).json()).headers;
+
+async function fieldOf(...given: unknown[]): Promise<unknown> {
+  const form = new FormData();
+  form.append("a", ...(given as [string]));
+  const field = (await new Response(form).formData()).get("a");
+  return field instanceof File ? [field.name, field.type, ...new Uint8Array(await field.arrayBuffer())] : field;
+}
 
 /** Calls, each with its outcome in a component. Under Node.js, each has to have another. */
 export const DIFFERENCES: Record<string, [Call, unknown][]> = {
@@ -57,9 +64,17 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [async ({ server }) => (await fetch(`${server}/encoded/gzip`)).headers.has("content-encoding"), false],
     [async ({ server }) => new Response((await fetch(`${server}/encoded/gzip`)).body?.pipeThrough(new DecompressionStream("gzip"))).text(), "text"],
   ],
-  "`fetch` ignores `integrity`, and throws for a `data:` URL.": [
+  "`fetch` ignores `cache`, `referrer` and `integrity`, and throws for a `data:` URL.": [
+    [async ({ server }) => "cache-control" in (await sentHeaders(server, { cache: "no-store" })), false],
+    [async ({ server }) => "referer" in (await sentHeaders(server, { referrer: server })), false],
     [async ({ server }) => (await fetch(`${server}/echo`, { integrity: "sha256-AAAA" })).status, 200],
     [() => fetch("data:,a"), "throws TypeError"],
+  ],
+  "A field of a `FormData` with a file name can be bytes or a text. Without a name, a stream and bytes that are no text throw.": [
+    [() => fieldOf(Buffer.from([255, 10]), "a.png"), ["a.png", "application/octet-stream", 255, 10]],
+    [() => fieldOf("\n", { filename: "a.csv", contentType: "text/csv" }), ["a.csv", "text/csv", 10]],
+    [() => fieldOf(Buffer.from([255])), "throws TypeError"],
+    [() => fieldOf(streamOf(utf8("a"))), "throws TypeError"],
   ],
   "A fetched `statusText` is the usual one of its status.": [[async ({ server }) => (await fetch(`${server}/headers`)).statusText, "OK"]],
   "A request has no header `host` or `connection`. A new request or response has a `content-length`.": [

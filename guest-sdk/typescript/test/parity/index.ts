@@ -1,6 +1,7 @@
 // The calls that have to give the same result under Node.js and in a component.
 
 import { setting } from "../../src/index";
+import { BODY_CALLS } from "./bodies";
 import { type Calls, each } from "./call";
 import { CRYPTO_CALLS } from "./crypto";
 import { FETCH_CALLS } from "./fetch";
@@ -11,7 +12,8 @@ import { TEXT_CALLS } from "./text";
 /** The environment of both sides. */
 export const VARIABLES = { SHOP_NAME: " é=🐑,\nb ", SHOP_EMPTY: "", SHOP_MARKED: "\ufeffa" };
 
-const SETTING_CALLS: Calls = {
+const PROCESS_CALLS: Calls = {
+  "performance tells the time of day": () => Math.abs(performance.timeOrigin + performance.now() - Date.now()) < 60_000,
   "settings are read": ({ pause }) =>
     each([...Object.keys(VARIABLES), "SHOP_ABSENT"], (name) => [
       process.env[name],
@@ -38,4 +40,4 @@ const SETTING_CALLS: Calls = {
     }),
 };
 
-export const CALLS: Calls = { ...CRYPTO_CALLS, ...FETCH_CALLS, ...MESSAGE_CALLS, ...STREAM_CALLS, ...TEXT_CALLS, ...SETTING_CALLS };
+export const CALLS: Calls = { ...BODY_CALLS, ...CRYPTO_CALLS, ...FETCH_CALLS, ...MESSAGE_CALLS, ...STREAM_CALLS, ...TEXT_CALLS, ...PROCESS_CALLS };

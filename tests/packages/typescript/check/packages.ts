@@ -23,6 +23,8 @@ const REFUSED = {
   pg: /needs .*node:net.*: use `fetch`/,
 };
 const LIMITED = "@date-fns/tz";
+const WITH_INTL = "luxon";
+const WITH_OPTION = "@slack/web-api";
 
 const COMPONENT = `${JSON.parse(readFileSync("package.json", "utf8")).name}.wasm`;
 const children: ChildProcess[] = [];
@@ -103,13 +105,36 @@ test("handler relays events live, and bills 100 of 100 clients that leave", asyn
 });
 
 test("build and log have no warning about the packages that work", () => {
-  assert.deepEqual([built.split("\n").filter((line) => /warn/i.test(line) && !line.includes(LIMITED)), log], [[], ""]);
+  assert.deepEqual([built.split("\n").filter((line) => /warn/i.test(line) && ![LIMITED, WITH_INTL].some((name) => line.includes(name))), log], [[], ""]);
 });
 
 test(`${LIMITED} works with offsets, and its lack of named zones is reported`, async () => {
   assert.match(built, /warning: the package "@date-fns\/tz" needs Intl.*: give an offset/);
   assert.deepEqual([await (await post("hours", "+02:00")).text(), log], ["2", ""]);
   assert.equal(await (await post("hours", "Europe/Oslo")).text(), "NaN");
+});
+
+test(`${WITH_INTL} fails, and the build has said so`, async () => {
+  assert.match(built, /warning: the package "luxon" needs Intl\./);
+  assert.equal((await post("day", null)).status, 500);
+});
+
+test(`${WITH_OPTION} works with the option that its failed build proposes`, async (t) => {
+  const saved = ["src/component.ts", "bundle.mjs", COMPONENT].map((path) => [path, readFileSync(path)] as const);
+  t.after(() => saved.forEach(([path, bytes]) => writeFileSync(path, bytes)));
+  const edit = (path: string, old: RegExp, text: string) => writeFileSync(path, readFileSync(path, "utf8").replace(old, text));
+  const send = `new WebClient("key", { slackApiUrl: "${server}/seen/" }).chat.postMessage({ channel: "shop", text: "sold" })`;
+  edit("src/component.ts", /import \{ app.*/, `import { WebClient } from "${WITH_OPTION}";\nconst app = { fetch: async () => Response.json(await ${send}) };`);
+  const failed = build();
+  const options = new Set(failed.shown.match(/emptyModules: \[.*?\]/g));
+  assert.deepEqual([failed.isBuilt, options.size], [false, 1], failed.shown);
+  edit("bundle.mjs", /bundleOptions\(\{/, `$& ${[...options].join()},`);
+  const { isBuilt, shown } = build();
+  assert.ok(isBuilt, shown);
+  const own = await freeAddress();
+  children.push(await start(String(process.env.BELLWETHER), ["serve", COMPONENT, "--listen", own, "--store", "memory:", "--allow", upstream.address], /listening on/));
+  listener = apiListener();
+  assert.match((await (await fetch(`http://${own}/`)).json()).body, /channel=shop&text=sold/);
 });
 
 test("failed build names each package that cannot work, and changes none of the author's files", (t) => {
@@ -132,5 +157,6 @@ test("manual lists exactly these packages", () => {
   const rows = Array.from(page.matchAll(/^\| (`.*?`) \| (yes|no|partly)\b/gm));
   const listed = rows.flatMap(([, names = "", verdict]) => names.split(", ").map((name) => `${name.slice(1, -1)}: ${verdict}`));
   const found = [...Object.keys(CALLS).map((name) => `${name}: yes`), ...Object.keys(REFUSED).map((name) => `${name}: no`), `${LIMITED}: partly`];
+  found.push(`${WITH_INTL}: no`, `${WITH_OPTION}: partly`);
   assert.deepEqual(listed.sort(), found.sort());
 });

@@ -1,5 +1,6 @@
 import { TZDate } from "@date-fns/tz";
 import { Hono } from "hono";
+import { DateTime } from "luxon";
 
 import { CALLS } from "./calls";
 import { RELAYS, bills } from "./relays";
@@ -14,4 +15,5 @@ export const app = new Hono()
     return RELAYS[name]?.(server, customer, c) ?? c.notFound();
   })
   .post("/bills", async (c) => Response.json(await bills.getMany(await c.req.json())))
+  .post("/day", (c) => c.text(String(DateTime.utc(2030, 7, 1).toISODate())))
   .post("/hours", async (c) => c.text(String(new TZDate(0, await c.req.json()).getHours())));

@@ -6,6 +6,7 @@ import { AwsClient } from "aws4fetch";
 import axios, { type AxiosError } from "axios";
 import { Cache } from "bellwether-guest";
 import { addBusinessDays, formatDistanceStrict, parseISO } from "date-fns";
+import Form from "form-data";
 import { Hono } from "hono";
 import { getCookie } from "hono/cookie";
 import { SignJWT, jwtVerify } from "jose";
@@ -44,6 +45,13 @@ export const CALLS: Record<string, (server: string) => unknown> = {
       await client.get("/missing").catch(failure),
       await client.post("/silent", {}, { timeout: 50 }).catch(failure),
     ];
+  },
+  async "form-data"(server) {
+    const form = new Form();
+    form.append("logo", Buffer.from([137, 255, 10, 0]), "logo.png");
+    form.append("rows", "a\nb", { filename: "rows.csv", contentType: "text/csv" });
+    form.append("title", "é");
+    return (await axios.post(`${server}/form`, form)).data;
   },
   async ky(prefixUrl) {
     const client = ky.create({ prefixUrl, retry: { limit: 2, delay: () => 1, methods: ["put"] } });

@@ -17,6 +17,7 @@ beforeEach(() => {
 
 const EXPECTED = {
   axios: /"POST","target":"\/seen".*\["ERR_BAD_RESPONSE",307\],\["ERR_BAD_REQUEST",404\],\["ETIMEDOUT",null\]/,
+  "form-data": /\["logo","logo.png",137,255,10,0\],\["rows","rows.csv",97,10,98\]/,
   ky: /"POST","target":"\/seen\?q=1".*"\/busy-once".*307,"no such thing","TimeoutError",2,1\]/,
   "openapi-fetch": /"PUT","target":"\/seen\/7"/,
   openai: /1,true,\["Hello","🐑"\].*"\/busy-once".*"NotFoundError","APIConnectionTimeoutError"/,

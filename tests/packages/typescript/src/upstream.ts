@@ -3,10 +3,15 @@
 export const eventOf = (content: string) => `data: ${JSON.stringify({ choices: [{ delta: { content } }] })}\n\n`;
 export const LAST_EVENT = "data: [DONE]\n\n";
 
+async function outline([name, field]: [string, FormDataEntryValue]): Promise<unknown[]> {
+  return typeof field === "string" ? [name, field] : [name, field.name, ...new Uint8Array(await field.arrayBuffer())];
+}
+
 /** If the function throws, the connection is reset. */
 export function newApi(): (request: Request) => Promise<Response> {
   const visited = new Set<string>();
   return async (request) => {
+    if (request.url.endsWith("/form")) return Response.json(await Promise.all(Array.from(await request.formData(), outline)));
     const [{ pathname, search }, body] = [new URL(request.url), await request.text()];
     const [, route = ""] = pathname.split("/");
     const isFirst = !visited.has(route);
@@ -20,6 +25,6 @@ export function newApi(): (request: Request) => Promise<Response> {
     if (route === "chat" && JSON.parse(body).stream) return new Response(eventOf("Hello") + eventOf("🐑") + LAST_EVENT);
     if (route === "chat") return Response.json({ choices: [{ message: { content: "Hello" } }] }, { headers: { "x-request-id": "7" } });
     const headers = ["authorization", "content-type"].map((name) => request.headers.get(name));
-    return Response.json({ method: request.method, target: pathname + search, headers, body });
+    return Response.json({ ok: true, method: request.method, target: pathname + search, headers, body });
   };
 }
