@@ -1,13 +1,19 @@
 """requests, urllib3 and httpx with the answers of a test. `tests/requests/python` of the repository runs them in a component."""
 
+import asyncio
 import gzip
 import io
+import shutil
+import socket
 import ssl
 import subprocess
 import sys
+from contextlib import closing
+from http import client
 from urllib.error import URLError
 from urllib.request import urlopen
 
+import certifi
 import httpx
 import httpx2
 import pytest
@@ -15,7 +21,7 @@ import requests
 import urllib3
 from requests.adapters import HTTPAdapter
 
-from bellwether_guest import DeniedError, UnavailableError, http, testing
+from bellwether_guest import DeniedError, InvalidError, UnavailableError, http, testing
 
 LIBRARIES = pytest.mark.parametrize("library", [requests, httpx, httpx2])
 
@@ -165,3 +171,86 @@ def test_option_of_tls_is_refused_as_in_a_component(url):
             send()
     assert not seen
     assert requests.get(url.replace("https", "http"), verify=False).ok
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_library_with_its_own_connections_is_answered(upstream, scheme):
+    base = urllib3.connection_from_url(f"{scheme}://{upstream}")
+
+    class Signing(getattr(urllib3.connection, f"{scheme.upper()}Connection")):
+        def request(self, method, url, body=None, headers=None, **options):
+            super().request(method, f"{url}?signed", body.upper(), headers, **options)
+            # As for `100 Continue`.
+            assert not urllib3.util.wait_for_read(self.sock, 1)
+
+    pool = type("Pool", (type(base),), {"ConnectionCls": Signing})(base.host, base.port)
+    seen = answering(http.Response(200, body=b"answered"))
+    assert [pool.request("POST", "/ok", body=b"a").data for _ in range(2)] == [b"answered"] * 2
+    assert [(request.url, request.body) for request in seen] == [(f"{scheme}://{upstream}/ok?signed", b"A")] * 2
+
+
+def test_context_that_leaves_the_host_name_to_urllib3_is_accepted(url):
+    answering(http.Response(200))
+    context = ssl.create_default_context()
+    context.check_hostname = False
+    assert urllib3.PoolManager(ssl_context=context).request("GET", url).status == 200
+    with pytest.raises(urllib3.exceptions.SSLError, match="unverified"):
+        urllib3.PoolManager(ssl_context=context, assert_hostname=False).request("GET", url, retries=False)
+
+
+def test_only_a_copy_of_the_public_cas_in_a_package_counts_as_the_default(url, tls, tmp_path):
+    answering(http.Response(200))
+    (package := tmp_path / "site-packages/shop").mkdir(parents=True)
+    assert requests.get(url, verify=shutil.copy(certifi.where(), package / "public.pem")).ok
+    (package / "pinned.pem").write_text(next(part for part in certifi.contents().split("\n\n") if "CN=ISRG Root X1" in part))
+    own = shutil.copy(certifi.where(), tmp_path / "own.pem")
+    for chosen in (shutil.copy(tmp_path / "certificate.pem", package), package / "pinned.pem", own, package / "../../own.pem"):
+        with pytest.raises(requests.exceptions.SSLError, match="a CA of the guest"):
+            requests.get(url, verify=str(chosen))
+
+
+def by_http_client(address):
+    with closing(client.HTTPConnection(address)) as connection:
+        connection.request("POST", "/ok", b"a")
+        return connection.getresponse().read()
+
+
+def by_socket(address, data=b"POST /ok HTTP/1.0\r\nContent-Length: 1\r\n\r\na", wrap=lambda sock: sock):
+    with socket.create_connection(address.split(":")) as plain, wrap(plain) as sock:
+        sock.sendall(data)
+        return sock.makefile("rb").read()[-1:]
+
+
+def by_tls(address):
+    return by_socket(address, wrap=lambda sock: ssl.create_default_context().wrap_socket(sock, server_hostname="127.0.0.1"))
+
+
+def by_asyncio(address):
+    async def send():
+        async with httpx.AsyncClient(trust_env=False) as sender:
+            return (await sender.post(f"http://{address}/ok", content=b"a")).content
+
+    return asyncio.run(send())
+
+
+@pytest.mark.parametrize("send", [by_http_client, by_socket, by_tls, by_asyncio])
+def test_request_past_the_answer_needs_the_permission_of_the_test(send, upstream, secure_upstream):
+    address = secure_upstream if send is by_tls else upstream
+    answering(http.Response(200))
+    with pytest.raises((PermissionError, httpx.TransportError)):
+        send(address)
+    testing.answer_requests(lambda _: http.Response(200), sockets="all")
+    assert send(address) == b"a"
+    answering(http.Response(200))
+    testing.reset()
+    assert send(address) == b"a"
+
+
+def test_other_protocol_keeps_its_socket_unless_the_test_refuses_all(upstream):
+    answering(http.Response(200))
+    assert by_socket(upstream, b"PING\r\n")
+    testing.answer_requests(lambda _: http.Response(200), sockets="none")
+    with pytest.raises(PermissionError, match='`sockets="all"`'):
+        by_socket(upstream, b"PING\r\n")
+    with pytest.raises(InvalidError, match="without-http"):
+        testing.answer_requests(None, sockets=True)

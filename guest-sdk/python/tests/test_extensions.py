@@ -33,6 +33,7 @@ PACKAGES = {
     "fast": ([], {"fast/__init__.py": "try: from . import core\nexcept ImportError: pass", "fast/core.native.so": RUST}),
     "arrays": ([], {"arrays/__init__.py": "from . import core", "arrays/core.native.so": C}),
     "ciphers": (["arrays"], {"ciphers/__init__.py": "import ciphers.core", "ciphers/core.py": needing("keys") + "import arrays", "keys.so": RUST}),
+    "quick": ([], {"quick/__init__.py": "from . import core", "quick/core.native.so": "rustc version 1.90.0"}),
     "ported": ([], {"ported/core.abi3.so": WASM}),
 }
 
@@ -99,7 +100,7 @@ def test_extensions_are_those_that_imports_fail_without(site, produced):
     extensions.provide_for({"client": False, "fast": False, "ciphers": True, "arrays": True})
     linked, missing = extensions.for_component()
     assert produced == ["models.core", "parser"]
-    assert set(linked) == {*produced, "ported.core"} and set(missing) == {"fast.core", "arrays.core", "keys"}
+    assert set(linked) == {*produced, "ported.core"} and set(missing) == {"fast.core", "arrays.core", "keys", "quick.core"}
     assert [warning.partition(" (")[0] for warning in extensions.warnings()] == [
         "a function imports `ciphers`, which will fail. ciphers 1.0 cannot work in a component. It needs arrays 1.0, which has compiled code",
         "a function imports `arrays`, which will fail. arrays 1.0 cannot work in a component. It has compiled code",
@@ -110,6 +111,11 @@ def test_extensions_are_those_that_imports_fail_without(site, produced):
     # componentize-py would link the libraries of an earlier build.
     Extensions(site)
     assert not Path("build/extensions").exists()
+
+
+def test_extension_in_rust_that_cannot_be_compiled_has_its_own_reason(site, produced):
+    assert "has an extension in Rust that calls Python's C API directly (`quick.core`)" in Extensions(site).provide("quick.core")
+    assert not produced
 
 
 def test_project_without_extensions_in_rust_starts_no_process(site, monkeypatch):

@@ -22,6 +22,8 @@ held_after: dict[str, int] = {}
 released: defaultdict[str, threading.Event] = defaultdict(threading.Event)
 # The customers whose last event has been sent.
 finished: set[str] = set()
+# What S3 was sent last, with the framing of its checksum.
+objects: dict[str, bytes] = {}
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -30,6 +32,10 @@ class Handler(BaseHTTPRequestHandler):
 
     def answer(self) -> None:
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        while "transfer-encoding" in self.headers and (size := int(self.rfile.readline(), 16)):
+            body += self.rfile.read(size + 2)[:size]
+        if "transfer-encoding" in self.headers:
+            self.rfile.readline()
         match self.path.partition("?")[0]:
             case "/echo":
                 headers = {name: self.headers[name] for name in ("authorization", "content-type", "cookie", "user-agent")}
@@ -38,6 +44,13 @@ class Handler(BaseHTTPRequestHandler):
                 self.reply(302, "moved", {"location": "/echo", "set-cookie": "visit=1"})
             case "/lines":
                 self.stream(iter(["one\ntw", "o\n", "three\n"]))
+            case "/bucket/key":
+                objects[self.path] = body if self.command == "PUT" else objects[self.path]
+                content = b"" if self.command == "PUT" else objects[self.path]
+                self.begin(200, {"content-length": str(len(content))})
+                self.wfile.write(content)
+            case "/v1/customers":
+                self.reply(200, {"object": "customer", "id": self.headers["authorization"], "name": body.decode()})
             case "/embeddings":
                 self.reply(200, {"data": [{"index": 0, "embedding": base64.b64encode(struct.pack("<2f", 0.5, -2)).decode()}]})
             case "/chat/completions" if json.loads(body).get("stream"):
@@ -48,7 +61,7 @@ class Handler(BaseHTTPRequestHandler):
             case _:
                 self.reply(404, {"error": {"message": "no such model"}})
 
-    do_GET = do_POST = answer
+    do_GET = do_POST = do_PUT = answer
 
     def log_message(self, format: str, *args: Any) -> None:
         pass

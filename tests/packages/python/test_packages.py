@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import IO
 
 import api
 import pytest
@@ -27,16 +28,20 @@ BELLWETHER, PROJECT, HERE = os.environ["BELLWETHER"], Path(os.environ["PROJECT"]
 COMPONENT = PROJECT / f"{PROJECT.name}.wasm"
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
 
-WORKING = ["Babel", "beautifulsoup4", "Flask", "httpx", "Jinja2", "jsonschema", "Markdown", "msgpack", "openai", "pydantic", "PyJWT"]
-WORKING += ["python-dateutil", "PyYAML", "requests", "tenacity", "tzdata"]
+WORKING = ["Babel", "beautifulsoup4", "boto3", "Flask", "httpx", "Jinja2", "jsonschema", "Markdown", "msgpack", "openai", "pydantic"]
+WORKING += ["PyJWT", "python-dateutil", "PyYAML", "requests", "stripe", "tenacity", "tzdata"]
 
 # For each package, its import and the reason that the build gives.
 FAILING = {
     "cryptography": ("from cryptography.fernet import Fernet", r"It needs cffi \S+, which has compiled code"),
     "numpy": ("import numpy", "It has compiled code"),
+    "orjson": ("import orjson", "It has an extension in Rust that calls Python's C API directly"),
     "psycopg2-binary": ("import psycopg2", "It has compiled code"),
     "python-magic": ("import magic", "It needs the module `ctypes` of the standard library"),
 }
+
+# All these packages together are over the default.
+MAX_SIZE = 'max_size = "128MiB"'
 
 HANDLER = "from bellwether_guest import wsgi\nIncomingHandler = wsgi.handler(print)\n"
 
@@ -68,7 +73,7 @@ def wait_until(condition: Callable[[], object], seconds: float = api.PATIENCE) -
 
 
 @contextmanager
-def listening(command: Callable[[int], list[str]], **environment: str) -> Iterator[int]:
+def listening(command: Callable[[int], list[str]], log: IO[str] | None = None, **environment: str) -> Iterator[int]:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
 
@@ -76,7 +81,7 @@ def listening(command: Callable[[int], list[str]], **environment: str) -> Iterat
         with socket.socket() as client:
             return process.poll() is not None or client.connect_ex(("127.0.0.1", port)) == 0
 
-    with subprocess.Popen(command(port), env=ENVIRONMENT | environment) as process:
+    with subprocess.Popen(command(port), stderr=log, env=ENVIRONMENT | environment) as process:
         try:
             wait_until(is_settled, 1200)
             assert process.poll() is None
@@ -101,7 +106,8 @@ def component(tmp_path_factory: pytest.TempPathFactory) -> Path:
     requirements.write_text("\n".join(dict.fromkeys(lines)) + "\n")
     # Settings for the author's own crates must not reach an extension.
     built = build((HERE / "guest/app.py").read_text("utf-8"), RUSTFLAGS="--no-such-flag", CARGO_TARGET_DIR=os.devnull)
-    assert built.returncode == 0 and "warning" not in built.stderr.lower(), built.stderr
+    warnings = [line for line in built.stderr.splitlines() if "warning" in line.lower()]
+    assert built.returncode == 0 and len(warnings) == 1 and f"`{MAX_SIZE}` under `[code]`" in warnings[0], built.stderr
     return Path(shutil.copy(COMPONENT, tmp_path_factory.mktemp("component")))
 
 
@@ -117,7 +123,10 @@ def upstream(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, di
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(folder / "pem", folder / "key")
     with api.serving(tls) as address:
-        yield address, dict.fromkeys(["SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"], str(folder / "ca.pem"))
+        yield (
+            address,
+            dict.fromkeys(["SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "AWS_CA_BUNDLE"], str(folder / "ca.pem")) | {"XDG_CONFIG_HOME": str(folder)},
+        )
 
 
 @pytest.fixture(scope="session")
@@ -131,11 +140,13 @@ def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 def gateway(component: Path, upstream: tuple[str, dict[str, str]], redis: int) -> Iterator[int]:
     address, trust = upstream
     configuration = component.with_name("config.toml")
-    # All these packages together are over the default.
-    configuration.write_text('version = 1\n[code]\nmax_size = "128MiB"\n[guest]\ncaches = ["bills"]\n')
+    configuration.write_text(f'version = 1\n[code]\n{MAX_SIZE}\n[guest]\ncaches = ["bills"]\n')
     options = [f"--config={configuration}", f"--store=redis://127.0.0.1:{redis}", f"--allow={address}", f"--config-value=UPSTREAM=https://{address}"]
     options += [f"--disconnect-grace={api.PATIENCE}s", f"--timeout={api.PATIENCE}s", "--guest-priority=normal"]
-    with listening(lambda port: [BELLWETHER, "serve", str(component), f"--listen=127.0.0.1:{port}", *options], **trust) as port:
+    with (
+        component.with_name("log").open("w") as log,
+        listening(lambda port: [BELLWETHER, "serve", str(component), f"--listen=127.0.0.1:{port}", *options], log, **trust) as port,
+    ):
         yield port
 
 
@@ -151,6 +162,35 @@ def test_package_works_as_in_cpython(gateway: int, upstream: tuple[str, dict[str
     address, trust = upstream
     command = [str(PROJECT / ".venv/bin/python"), "-B", "calls.py", package, f"https://{address}"]
     assert get(gateway, f"/calls/{package}") == subprocess.check_output(command, cwd=PROJECT, env=ENVIRONMENT | trust, text=True)
+
+
+@pytest.mark.parametrize(
+    ("path", "warning"),
+    [
+        ("/report", r"sentry_sdk\.worker has tried to start a thread"),
+        ("/calls/stripe", r"a call has imported \d+ kB of modules.*: add `import .*stripe\._customer_service.*` at the top of app\.py"),
+    ],
+)
+def test_log_names_a_refused_thread_and_late_imports_once(gateway: int, component: Path, path: str, warning: str) -> None:
+    log = component.with_name("log")
+    start = len(log.read_text())
+    get(gateway, path)
+    # The report of imports comes after the response.
+    wait_until(lambda: re.search(warning, log.read_text()[start:]))
+    assert len(re.findall(warning, log.read_text()[start:])) == 1
+
+
+def test_unit_test_answers_boto3_and_stripe(component: Path) -> None:
+    program = """
+import calls
+from bellwether_guest import http, testing
+seen = []
+testing.answer_requests(lambda request: seen.append(request.url) or http.Response(404 if "missing" in request.url else 200, body=b"{}" * ("/v1/" in request.url)))
+calls.call_boto3("https://api.test"), calls.call_stripe("https://api.test")
+assert len(seen) == 9, seen
+"""
+    variables = ENVIRONMENT | {"XDG_CONFIG_HOME": str(component.parent)}
+    subprocess.run([PROJECT / ".venv/bin/python", "-B", "-c", program], cwd=PROJECT, env=variables, check=True)
 
 
 def test_gateway_relays_events_live_and_bills_each_client_that_leaves(gateway: int, redis: int) -> None:
@@ -189,6 +229,12 @@ def test_thread_at_the_top_of_a_module_is_named() -> None:
 
 
 @pytest.mark.usefixtures("component")
+def test_thread_that_the_top_of_a_module_does_without_is_a_warning() -> None:
+    built = build("import contextlib, threading\nwith contextlib.suppress(RuntimeError):\n    threading.Thread().start()\n" + HANDLER)
+    assert built.returncode == 0 and "warning: app has tried to start a thread" in built.stderr, built.stderr
+
+
+@pytest.mark.usefixtures("component")
 def test_missing_rust_is_named(without_rust: dict[str, str]) -> None:
     line = fails("import pydantic", **without_rust)
     assert re.fullmatch(r"error: pydantic \S+ cannot be imported\. pydantic-core .* no Rust .*`rustup target add wasm32-wasip2`", line)
@@ -198,7 +244,8 @@ def test_missing_rust_is_named(without_rust: dict[str, str]) -> None:
 def test_project_with_fallbacks_builds_without_rust(without_rust: dict[str, str]) -> None:
     app = "import jwt, markupsafe, yaml\ntry:\n    import pydantic\nexcept ImportError:\n    pass\ndef later():\n    import numpy\n"
     built = build(app + HANDLER, **without_rust)
-    warnings = [line for line in built.stderr.splitlines() if line.startswith(("warning", "compiling"))]
+    # The project still has `calls.py`, and so the files of all packages.
+    warnings = [line for line in built.stderr.splitlines() if line.startswith(("warning", "compiling")) and MAX_SIZE not in line]
     assert built.returncode == 0 and len(warnings) == 1, built.stderr
     assert re.match(r"warning: a function imports `numpy`, which will fail\. numpy \S+ cannot work", warnings[0])
 
@@ -223,4 +270,4 @@ def test_manual_lists_these_packages() -> None:
     page = (HERE.parents[2] / "docs/reference/python-packages.md").read_text("utf-8")
     rows = re.findall(r"(?m)^\| (.+?) \| (yes|no) \|", page)
     listed = [(package, works) for packages, works in rows for package in packages.split(", ")]
-    assert sorted(listed) == sorted([(package, "yes") for package in WORKING] + [(package, "no") for package in FAILING])
+    assert sorted(listed) == sorted([(package, "yes") for package in WORKING] + [(package, "no") for package in (*FAILING, "sentry-sdk")])

@@ -7,6 +7,7 @@ the files that the component may read or import later, and `_snapshot` unpacks t
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import pickle
 import re
@@ -150,6 +151,13 @@ def _repair(extensions: Extensions, report: str) -> None:
     sys.exit(f"{report.rstrip()}\n\nerror: {explanation}" if explanation else report)
 
 
+def _size_warnings(component: Path) -> list[str]:
+    if (size := component.stat().st_size) <= _MAX_COMPONENT_BYTES:
+        return []
+    problem = f"the component has {math.ceil(size / 2**20)} MiB, but a host accepts {_MAX_COMPONENT_BYTES >> 20} MiB by default"
+    return [f'{problem}: import fewer packages, or set `max_size = "{math.ceil(size / 2**26) * 64}MiB"` under `[code]` in its bellwether.toml']
+
+
 def _warm_up_target(target: str) -> str:
     """Checks what it can at once, because the warm-up begins late in the build."""
     if target.startswith("/"):
@@ -196,7 +204,7 @@ def _main() -> None:
     extensions.provide_for(required_imports(Path()))
     unfinished = _BUILD / f"{os.getpid()}.wasm"
     _build(tool, files, extensions, _late_modules(project, packages), options.warm_up, unfinished)
-    sys.stderr.writelines(f"warning: {warning}\n" for warning in extensions.warnings())
+    sys.stderr.writelines(f"warning: {warning}\n" for warning in extensions.warnings() + _size_warnings(unfinished))
     sys.stderr.write((_BUILD / "entry/warnings.txt").read_text("utf-8"))
     shutil.move(unfinished, options.output)
 

@@ -10,10 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from . import _clients, _fill, _keys, _records, _settings, _stand_ins, _urllib, http
 from ._arguments import Duration, millis, text
+from ._bindings import IN_COMPONENT
+from ._clients import socket_guard
+from ._errors import InvalidError
 from ._memory import store
 from ._rate_limiter import Rate, rate_numbers
 
@@ -60,11 +63,23 @@ def set_setting(name: str, value: str) -> None:
     _settings.in_memory[text(name, "name")] = text(value, "value")
 
 
-def answer_requests(answer: Callable[[http.Request], http.Response] | None) -> None:
-    """Has a function answer the calls of the SDK's `http`, `urllib.request`, requests, urllib3 and httpx. Without one, they go to the network."""
+def answer_requests(
+    answer: Callable[[http.Request], http.Response] | None, *, sockets: Literal["all", "without-http", "none"] = "without-http"
+) -> None:
+    """Has a function answer the calls of the SDK's `http`, `urllib.request`, urllib3, httpx, and the libraries that send through these.
+
+    `sockets` says what other code may do meanwhile. By default it can reach a database, but its HTTP requests raise `PermissionError`.
+    With `None` in place of a function, everything goes to the network.
+    """
+    if sockets not in ("all", "without-http", "none"):
+        raise InvalidError(f'`sockets` is {sockets!r}: give "all", "without-http" or "none"')
     http._answer = answer
     # Also without an answer, so that no pool gets a connection that a later answer cannot reach.
     _clients.install()
+    # A warm-up refuses all sockets by itself.
+    socket_guard.allowed = "all" if answer is None or IN_COMPONENT else sockets
+    if socket_guard.allowed != "all":
+        socket_guard.install()
     if answer is not None:
         _urllib.intercept()
 

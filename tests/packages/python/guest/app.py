@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 import calls
+import sentry_sdk
 from flask import Flask, Response, request
 from openai import OpenAI
 
@@ -34,6 +35,12 @@ def answer(customer: str) -> Response:
             bills.increment(customer, tokens + sum(chunk.usage.total_tokens for chunk in chunks if chunk.usage))
 
     return Response(events(), mimetype="text/event-stream")
+
+
+@app.get("/report")
+def report() -> str:
+    sentry_sdk.init(setting("UPSTREAM").replace("://", "://key@") + "/1", auto_enabling_integrations=False)
+    return str([sentry_sdk.capture_message(text) for text in ("one", "two")])
 
 
 @app.get("/bills")

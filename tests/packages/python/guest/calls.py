@@ -2,7 +2,10 @@
 
 import datetime
 import decimal
+import hashlib
+import io
 import json
+import os
 import sys
 import uuid
 from collections.abc import Callable
@@ -10,6 +13,8 @@ from importlib import metadata
 from typing import Any, Literal
 from zoneinfo import ZoneInfo
 
+import boto3
+import botocore.config
 import flask
 import httpx
 import jinja2
@@ -18,6 +23,7 @@ import msgpack
 import openai
 import pydantic
 import requests
+import stripe
 import tenacity
 import yaml
 from bs4 import BeautifulSoup
@@ -92,6 +98,21 @@ def call_openai(url: str) -> object:
         partial = [event.parsed for event in stream if event.type == "content.delta"]
     vector = client.embeddings.create(model="small", input="tea").data[0].embedding
     return answer.model_dump(), parsed, partial, vector, raised(lambda: client.models.retrieve("missing"))
+
+
+def call_boto3(url: str) -> object:
+    config = botocore.config.Config(retries={"total_max_attempts": 1}, s3={"addressing_style": "path"})
+    s3 = boto3.client("s3", "eu-north-1", endpoint_url=url, aws_access_key_id="id", aws_secret_access_key="key", config=config)
+    digests = []
+    for body in (b"", b"\xff\n", io.BytesIO(bytes(range(256)) * 2000)):
+        s3.put_object(Bucket="bucket", Key="key", Body=body)
+        digests.append(hashlib.sha256(s3.get_object(Bucket="bucket", Key="key")["Body"].read()).hexdigest())
+    return digests, raised(lambda: s3.get_object(Bucket="bucket", Key="missing")).partition(":")[0]
+
+
+def call_stripe(url: str) -> object:
+    client = stripe.StripeClient("key", base_addresses={"api": url}, max_network_retries=0)
+    return client.v1.customers.create({"name": "Änn"}).to_dict(), raised(lambda: client.v1.prices.retrieve("missing")).partition(":")[0]
 
 
 def call_pyjwt(_: str) -> object:
@@ -185,4 +206,6 @@ def result(package: str, url: str) -> str:
 
 
 if __name__ == "__main__":
+    # The package's own CAs lack that of the server. A host has it.
+    stripe.ca_bundle_path = os.environ["SSL_CERT_FILE"]
     print(result(*sys.argv[1:]), end="")

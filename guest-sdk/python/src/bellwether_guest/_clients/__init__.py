@@ -77,6 +77,17 @@ def _read_proxies_by_name(request: Any) -> None:
     request.getproxies = request.getproxies_environment = getproxies
 
 
+def _provide_home(pathlib: Any) -> None:
+    """Libraries look for their optional files in the home folder. They expect a missing file, but not an error for the folder's name."""
+    expand = pathlib.Path.expanduser
+
+    def expanduser(path: Any) -> Any:
+        is_homeless = path.parts[:1] == ("~",) and "HOME" not in os.environ
+        return type(path)("/nonexistent", *path.parts[1:]) if is_homeless else expand(path)
+
+    pathlib.Path.expanduser, pathlib.Path.home = expanduser, classmethod(lambda kind: kind("~").expanduser())
+
+
 def _leave_out_tls(connections: Any) -> None:
     """PyMySQL begins TLS unasked if it can import `ssl`."""
     connections.SSL_ENABLED = False
@@ -88,5 +99,6 @@ if IN_COMPONENT:
         "httpx": _importing("httpcore", "certifi"),
         "httpx2": _importing("httpcore2"),
         "urllib.request": _read_proxies_by_name,
+        "pathlib": _provide_home,
         "pymysql.connections": _leave_out_tls,
     }

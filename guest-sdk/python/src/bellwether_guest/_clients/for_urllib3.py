@@ -14,27 +14,56 @@ from .._bindings import IN_COMPONENT
 from .._errors import Error, InvalidError
 from .._exchange import Fault
 from .._urllib import response_head
-from . import routing
+from . import authorities, routing
 from .replay import Replay
 
 
 def adapt(urllib3: Any) -> None:
-    for pool in (urllib3.HTTPConnectionPool, urllib3.HTTPSConnectionPool):
+    adapted = {}
+    for pool in (urllib3.HTTPSConnectionPool, urllib3.HTTPConnectionPool):
         # The class for HTTPS is a dummy if urllib3 was imported before the stand-in for `_ssl`.
         if issubclass(base := pool.ConnectionCls, client.HTTPConnection):
             names = {"__module__": base.__module__, "_urllib3": urllib3, "_is_secure": pool.scheme == "https"}
-            pool.ConnectionCls = type(base.__name__, (_Connection, base), names)
+            pool.ConnectionCls = adapted[base] = type(base.__name__, (_Connection, base), names)
+    _adapt_own_connections(urllib3, adapted)
     urlopen = urllib3.HTTPConnectionPool.urlopen
 
     @functools.wraps(urlopen)
     def urlopen_with_replay(self: Any, method: str, url: str, body: Any = None, *more: Any, **options: Any) -> Any:
         # urllib3 rewinds a file by itself.
         is_read_once = not hasattr(body, "tell") and (hasattr(body, "read") or isinstance(body, Iterator))
-        if is_read_once and (IN_COMPONENT or routing.is_answered()) and issubclass(self.ConnectionCls, _Connection):
+        if is_read_once and (IN_COMPONENT or routing.is_answered()) and issubclass(self.ConnectionCls, tuple(adapted)):
             body = Replay(_exchange.chunks(body))
         return urlopen(self, method, url, body, *more, **options)
 
     urllib3.HTTPConnectionPool.urlopen = urlopen_with_replay
+
+
+def _adapt_own_connections(urllib3: Any, adapted: dict[type, type]) -> None:
+    """A library such as botocore has its own subclasses of pools and connections. `adapted` has our class for each one of urllib3."""
+    get_connection, wait_for_read = urllib3.HTTPConnectionPool._get_conn, urllib3.util.wait_for_read
+
+    @functools.cache
+    def adapt_class(own: type) -> type:
+        base = next((base for base in adapted if issubclass(own, base)), None)
+        if base is None or issubclass(own, _Connection):
+            return own
+        # Our class comes after the library's, so the host gets the request as the library has changed it.
+        return adapted[base] if own is base else type(own.__name__, (own, adapted[base]), {"__module__": own.__module__})
+
+    @functools.wraps(get_connection)
+    def get_adapted_connection(self: Any, *more: Any, **options: Any) -> Any:
+        connection = get_connection(self, *more, **options)
+        if IN_COMPONENT or routing.is_answered():
+            connection.__class__ = adapt_class(type(connection))  # type: ignore[arg-type, unused-ignore]
+        return connection
+
+    @functools.wraps(wait_for_read)
+    def wait_for_socket(sock: Any, *more: Any, **options: Any) -> Any:
+        """A library waits for `100 Continue` with this function. The host passes on no such response."""
+        return not isinstance(sock, _Socket) and wait_for_read(sock, *more, **options)
+
+    urllib3.HTTPConnectionPool._get_conn, urllib3.util.wait_for_read = get_adapted_connection, wait_for_socket
 
 
 # It stands for the library's class, which `adapt` adds.
@@ -94,14 +123,15 @@ class _Connection(_Base):  # type: ignore[misc]
     def _obstacle_in_socket(self) -> str | None:
         if (getattr(self, "proxy", None) or self._tunnel_host) and not routing.is_answered():
             return routing.PROXY
-        has_own_socket = routing.has_own_sockets(super().connect, self._new_conn, self._urllib3.util.connection.create_connection)
+        connects = (self.connect, super().connect, self._new_conn, self._urllib3.util.connection.create_connection)
+        has_own_socket = routing.has_own_sockets(*connects)
         has_other_name = getattr(self, "server_hostname", None) not in (None, self.host)
         return routing.SOCKET if has_own_socket or has_other_name or self.source_address else None
 
     def _obstacle_in_tls(self) -> str | None:
         if self._urllib3.util.resolve_cert_reqs(self.cert_reqs) == 0 or self.assert_hostname is False:
             return routing.UNVERIFIED
-        if routing.has_own_authority([self.ca_certs, self.ca_cert_dir, self.ca_cert_data]) and not self._has_authority_of_machine():
+        if authorities.has_own([self.ca_certs, self.ca_cert_dir, self.ca_cert_data]) and not self._has_authority_of_machine():
             return routing.AUTHORITY
         if self.cert_file:
             return routing.CERTIFICATE
@@ -109,11 +139,12 @@ class _Connection(_Base):  # type: ignore[misc]
         is_usual_protocol = self._urllib3.util.resolve_ssl_version(self.ssl_version) in (2, 16)
         if limits_versions or not is_usual_protocol or self.assert_fingerprint or self.assert_hostname not in (None, self.host):
             return routing.TUNING
-        return routing.obstacle_in_context(self.ssl_context)
+        # urllib3 checks the host name itself if the context does not.
+        return routing.obstacle_in_context(self.ssl_context, is_name_checked=True)
 
     def _has_authority_of_machine(self) -> bool:
-        """requests takes a CA from these variables. Those of the machine that runs the tests mean nothing to a component."""
-        places = {os.environ.get(name) for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")} if not IN_COMPONENT else set()
+        """Libraries take a CA from variables such as `REQUESTS_CA_BUNDLE`. Those of the machine that runs the tests mean nothing to a component."""
+        places = set() if IN_COMPONENT else {place for name, place in os.environ.items() if name.endswith("_CA_BUNDLE")}
         return (self.ca_certs or self.ca_cert_dir or "") in places - {""}
 
     def _refuse(self, obstacle: str | None) -> None:
@@ -142,8 +173,16 @@ class _Connection(_Base):  # type: ignore[misc]
             return exceptions.ConnectTimeoutError(self, str(error))
         return exceptions.SSLError(error) if fault is Fault.TLS else _broken(error)
 
-    def response_class(self, sock: Any, *more: Any, **options: Any) -> Any:
-        return (_Response if isinstance(sock, _Socket) else super().response_class)(sock, *more, **options)
+    def getresponse(self, *more: Any, **options: Any) -> Any:
+        if not isinstance(self.sock, _Socket):
+            return super().getresponse(*more, **options)
+        # A subclass can have set this attribute, and needs its value again for a socket.
+        own = self.response_class
+        self.response_class: Any = _Response
+        try:
+            return super().getresponse(*more, **options)
+        finally:
+            self.response_class = own
 
 
 class _Response(client.HTTPResponse):
@@ -166,7 +205,8 @@ class _Socket:
         self._read_timeout = timeout
 
     def sendall(self, data: bytes) -> None:
-        self._head = self._head or data
+        # A library can send the body together with the head.
+        self._head = self._head or data.partition(b"\r\n\r\n")[0]
 
     def makefile(self, mode: str) -> io.BufferedReader:
         lines = self._head.decode("latin-1").replace("\r\n ", " ").replace("\r\n\t", " ").split("\r\n")[1:]

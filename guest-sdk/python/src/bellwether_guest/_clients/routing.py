@@ -10,6 +10,7 @@ from typing import Any
 from .. import _exchange, _warming, http
 from .._bindings import IN_COMPONENT, Absent
 from .._errors import InvalidError
+from . import authorities
 
 PROXY = "a proxy: leave it out, and set `HTTPS_PROXY` for the host"
 UNVERIFIED = "an unverified certificate or host name, as with `verify=False`: leave that option out, and have the host trust the certificate"
@@ -34,7 +35,7 @@ def has_own_sockets(*functions: object) -> bool:
     """Whether the program has replaced one of these functions of a library, or one of `socket`, as guards against private addresses do."""
     # `functools.wraps` copies the name of the module, but not its globals.
     modules = {getattr(function, "__globals__", {}).get("__name__", "") for function in (*functions, socket.getaddrinfo, socket.create_connection)}
-    is_replaced = not {module.partition(".")[0] for module in modules} <= {"urllib3", "http", "socket"}
+    is_replaced = not {module.partition(".")[0] for module in modules} <= {"urllib3", "http", "socket", __name__.partition(".")[0]}
     return not is_answered() and (is_replaced or socket.socket.connect is not socket.SocketType.connect)
 
 
@@ -57,19 +58,19 @@ def obstacle_in_head(method: str, headers: Iterable[tuple[str, str]], authority:
     return "the method CONNECT: use another one" if method == "CONNECT" else None
 
 
-def obstacle_in_context(context: Any) -> str | None:
+def obstacle_in_context(context: Any, *, is_name_checked: bool = False) -> str | None:
     """The last checks need the stand-in for `_ssl`, so a unit test passes them."""
     if context is None:
         return None
     ssl = sys.modules["ssl"]
-    if context.verify_mode == ssl.CERT_NONE or not context.check_hostname:
+    if context.verify_mode == ssl.CERT_NONE or not (is_name_checked or context.check_hostname):
         return UNVERIFIED
     excludes_version = context.options & (ssl.OP_NO_TLSv1_2 | ssl.OP_NO_TLSv1_3)
     if excludes_version or context.verify_flags & ssl.VERIFY_CRL_CHECK_LEAF or limits_versions(context.minimum_version, context.maximum_version):
         return TUNING
     # A context of truststore keeps its settings in another one.
     context = getattr(context, "_ctx", context)
-    if has_own_authority(getattr(context, "given_authorities", ())):
+    if authorities.has_own(getattr(context, "given_authorities", ())):
         return AUTHORITY
     if getattr(context, "has_certificate", False):
         return CERTIFICATE
@@ -79,9 +80,3 @@ def obstacle_in_context(context: Any) -> str | None:
 def limits_versions(least: int | None, most: int | None) -> bool:
     """The host speaks TLS 1.2 and 1.3. -2 and -1 stand for the oldest and the newest version."""
     return least in (_TLS_1_3, -1) or most not in (None, _TLS_1_3, -1)
-
-
-def has_own_authority(places: Iterable[object]) -> bool:
-    """The bundle of certifi is the libraries' default. It stands for the public CAs, as the host's certificates do."""
-    certifi = sys.modules.get("certifi")
-    return any(place and (certifi is None or str(place) != certifi.where()) for place in places)

@@ -6,6 +6,7 @@ Python needs no compiler. The virtual environment stays as it is.
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -27,9 +28,14 @@ class _Extension:
     file: Path
 
     @cached_property
-    def is_rust(self) -> bool:
+    def has_pyo3(self) -> bool:
         # The module of PyO3's exception for panics.
         return b"pyo3_runtime" in self.file.read_bytes()
+
+    @property
+    def is_rust(self) -> bool:
+        # The compiler's note of its version, and the paths of the standard library's panics.
+        return re.search(rb"rustc version \d|/rustc/[0-9a-f]{40}", self.file.read_bytes()) is not None
 
 
 @dataclass
@@ -71,7 +77,7 @@ class Extensions:
         doubtful = []
         for name in imports:
             extensions = [self._native[module] for module in self._modules_of(name)]
-            if any(extension.is_rust for extension in extensions) or (extensions and name.partition(".")[0] not in early):
+            if any(extension.has_pyo3 for extension in extensions) or (extensions and name.partition(".")[0] not in early):
                 doubtful.append(name)
         needs = self._needs(doubtful)
         self._late = {name: modules for name, modules in needs.items() if imports[name]}
@@ -102,7 +108,7 @@ class Extensions:
         return [module for module, extension in self._native.items() if extension.package in packages and module not in self._linked]
 
     def _needs(self, imports: list[str]) -> dict[str, list[str]]:
-        """The extensions that each import fails without. A list ends at the first one that is not in Rust."""
+        """The extensions that each import fails without. A list ends at the first one that the build cannot compile."""
         needs: dict[str, list[str]] = {}
         missing = self.for_component()[1]
         while imports:
@@ -112,7 +118,7 @@ class Extensions:
             causes = probe(imports, self._sources, missing, Path("build/pycache-probe"))
             for name, module in causes.items():
                 needs.setdefault(name, []).append(module)
-            imports = [name for name, module in causes.items() if self._native[module].is_rust]
+            imports = [name for name, module in causes.items() if self._native[module].has_pyo3]
             missing = {module: why for module, why in missing.items() if module not in {causes[name] for name in imports}}
         return needs
 
@@ -121,15 +127,16 @@ class Extensions:
         self._link(module for name in working for module in needs[name])
         # A package can load a dependency on first use, as openai does with jiter.
         working = [name for name in working if all(module in self._linked for module in needs[name])]
-        others = sorted({module for name in working for module in self._modules_of(name) if self._native[module].is_rust} - set(self._problems))
+        others = sorted({module for name in working for module in self._modules_of(name) if self._native[module].has_pyo3} - set(self._problems))
         self._link(module for modules in self._needs(others).values() if self._is_possible(modules) for module in modules)
 
     def _is_possible(self, modules: list[str]) -> bool:
         *in_rust, last = modules
-        if self._native[last].is_rust:
+        if self._native[last].has_pyo3:
             return True
         package = self._native[last].package
-        reason = f"compiled code (`{last}`), and the build can compile only extensions in Rust: {_PLAIN_PYTHON}"
+        kind = "an extension in Rust that calls Python's C API directly" if self._native[last].is_rust else "compiled code"
+        reason = f"{kind} (`{last}`), and the build can compile only extensions in Rust that use PyO3's safe API: {_PLAIN_PYTHON}"
         self._problems[last] = f"{package} cannot work in a component. It has {reason}"
         for module in in_rust:
             if module != last and self._native[module].package is not package and package in self.site.used_by([module]):

@@ -18,7 +18,7 @@ from types import ModuleType
 from typing import Any
 
 from .._report import PROJECT, print_exception
-from . import environment, files
+from . import environment, files, late_imports, threads
 from .compiled import CompiledModules
 from .failures import noting_what_lacks
 from .sdk_warm_up import warm_up_sdk
@@ -43,7 +43,7 @@ def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str, l
     own, (linked, missing), late_modules = _load(packed)
     for part in (own, _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
         kept.add(part)
-    _replace({**kept.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
+    _replace({**kept.replacements(), **threads.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
     environment.watch()
     # componentize-py prints through this hook what an export raises.
     sys.excepthook = lambda _kind, error, _stack: print_exception(error)
@@ -56,16 +56,18 @@ def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str, l
             if module.partition(".")[0] in sys.modules:
                 with suppress(ImportError):
                     importlib.import_module(module)
-    with open(warnings, "w", encoding="utf-8") as file:
-        file.writelines(f"warning: {difference}\n" for difference in app.differences())
+    differences = list(app.differences())
     if targets:
         _warm_up(list(targets), failure)
+    with open(warnings, "w", encoding="utf-8") as file:
+        file.writelines(f"warning: {warning}\n" for warning in (*differences, *sorted(threads.early_warnings)))
     # `strptime` would otherwise compile this module in each instance.
     importlib.import_module("_strptime")
     if "urllib.request" in sys.modules:
         importlib.import_module("bellwether_guest._urllib").install()
     # The folders of the build are gone when the component runs.
     sys.pycache_prefix, sys.dont_write_bytecode, tempfile.tempdir = None, True, None
+    late_imports.watch()
     if targets:
         # The collector writes to each object that it visits. From now on it passes by those of the build.
         gc.collect()

@@ -16,6 +16,7 @@ from typing import Any
 
 from .._report import PROJECT, print_exception
 from ..exports import fallible
+from . import late_imports
 from .results import Check, ResultChecks
 
 
@@ -62,7 +63,10 @@ class _CheckedExports:
 
     def _call(self, name: str, check: Check, *arguments: object) -> object:
         function = self.__getattr__(name)
-        result = function(*arguments)
+        try:
+            result = function(*arguments)
+        finally:
+            late_imports.report()
         try:
             problem = check(result)
         except Exception:  # noqa: BLE001 - the bindings may still accept the result
