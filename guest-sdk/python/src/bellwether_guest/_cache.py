@@ -12,12 +12,13 @@ from . import _host
 from ._arguments import FOREVER, Duration, integer, millis, optional_millis, text, texts
 from ._cached import Decorator, Options, decorate
 from ._compute import Computed, Lookup, not_computed
-from ._errors import InvalidError
+from ._errors import Error, InvalidError
+from ._fill import is_refusal, may_take_any
 from ._host import call, unwrap
 from ._lock import Guard, MultiGuard
 from ._types import item_type, return_type
 from ._update import Update
-from ._values import MISSING, Missing, decode, encode_content, encode_given
+from ._values import MISSING, Missing, decode, encode_content, encode_given, is_exact
 
 T = TypeVar("T")
 D = TypeVar("D")
@@ -220,8 +221,22 @@ class Cache:
     def set_many(self, entries: Mapping[str, object], *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> None:
         """Stores many values, in one round trip to each node of the store. After an error, some of them may be stored."""
         options = _host.cache.SetOptions(content=encode_content(content), expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
-        encoded = [(text(key, "key"), encode_given(not_computed(value), plain=self._plain)) for key, value in entries.items()]
-        call(self._handle.set, encoded, options)
+        keys = [text(key, "key") for key in entries]
+        self._write(list(entries.values()), lambda encoded: call(self._handle.set, list(zip(keys, encoded)), options))
+
+    def _write(self, values: list[object], send: Callable[[list[bytes]], R]) -> R:
+        """A serializer that refuses the exact form gets the plain one, if that changes only the class of a model's field."""
+        encoded = [encode_given(not_computed(value), plain=self._plain) for value in values]
+        if not any(map(is_exact, encoded)):
+            return send(encoded)
+        simpler = [encode_given(value, keeps_classes=False) if is_exact(data) else data for value, data in zip(values, encoded)]
+        if simpler != encoded and may_take_any(self._handle):
+            try:
+                return send(encoded)
+            except Error as error:
+                if not is_refusal(error):
+                    raise
+        return send(simpler)
 
     @overload
     def update(
@@ -310,7 +325,7 @@ class Cache:
 
     def set_if_absent(self, key: str, value: object, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> bool:
         """Stores a value unless the entry exists. Returns whether the value was stored."""
-        return self._update("set_if_absent", key, expire, tags, content).set_if_absent(encode_given(not_computed(value), plain=self._plain))
+        return self._write([value], lambda encoded: self._update("set_if_absent", key, expire, tags, content).set_if_absent(*encoded))
 
     def exists(self, key: str, *, content: object = MISSING) -> bool:
         """Whether the entry exists."""

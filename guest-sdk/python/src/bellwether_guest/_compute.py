@@ -16,7 +16,7 @@ from ._clock import now
 from ._errors import ComputeFailedError, CorruptError, DecodeError, Error, InvalidError, NotAcquiredError, UnavailableError
 from ._fill import fill, warn_once
 from ._host import call, wait_for
-from ._values import decode
+from ._values import decode_hit
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -165,7 +165,7 @@ class Lookup:
             for key, outcome in zip(keys, outcomes):
                 if isinstance(outcome, wit.Outcome_Hit):
                     try:
-                        self._values[key] = decode(outcome.value, self.wanted)
+                        self._values[key] = decode_hit(outcome.value, self.wanted)
                     except DecodeError as mismatch:
                         self._unreadable[key] = mismatch
                         checksums.append(zlib.crc32(outcome.value))
@@ -227,4 +227,4 @@ class Lookup:
         # The error of the computation says more than why there is no old value.
         with suppress(Error):
             if (old := call(self._vacancies[key].fail, why, self.failures).value) is not None:
-                self._values[key] = decode(old, self.wanted)
+                self._values[key] = decode_hit(old, self.wanted)

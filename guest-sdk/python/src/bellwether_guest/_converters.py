@@ -15,7 +15,7 @@ from collections import Counter, OrderedDict, abc, defaultdict, deque
 from contextlib import suppress
 from typing import Any, Final
 
-from . import _model_readers, _reading
+from . import _model_readers, _model_tags, _reading
 from ._classes import CACHED_TYPES, FACTORIES, PLAIN, SCALARS, field_names, has_own_factory, is_same
 from ._errors import InvalidError
 from ._foreign import restore, unquote
@@ -277,23 +277,40 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
         ordered = functions
         if has_records and isinstance(value, dict):
             # A record ignores unknown fields, so one with fewer fields would take the value of a later member.
-            ordered, others = [], list[_Function]()
-            for record, function in zip(records, functions):
-                (ordered if record and _has_keys(record, value) else others).append(function)
-            ordered += others
+            ranks = [_rank(record, value) for record in records]
+            ordered = [function for rank in range(3) for own, function in zip(ranks, functions) if own == rank]
         problems = []
         for function in ordered:
             try:
-                return function(value)
+                result = function(value)
             except (TypeError, ValueError) as why:
                 problems.append(str(why))
+                continue
+            if type(value) is dict and not is_exact and (guesses := _model_tags.guesses.get()) is not None:
+                kind = type(result)
+                if _model_tags.lacks_tag(kind, value) and any(_reads_a_model(other, value) for other in functions if other is not function):
+                    guesses.append(kind)
+            return result
         raise TypeError("; ".join(problems))
 
     return convert_union
 
 
-def _has_keys(record: Any, value: dict[Any, Any]) -> bool:
-    return _model_readers.fits(record, value) if is_model(record) else value.keys() == field_types(record).keys()
+def _reads_a_model(function: _Function, value: object) -> bool:
+    try:
+        return is_model(type(function(value)))
+    except (TypeError, ValueError):
+        return False
+
+
+def _rank(record: Any, value: dict[Any, Any]) -> int:
+    """0 if a member of a union can have written exactly these keys, 1 for a model that would only add defaults, and 2 for any other."""
+    if not is_model(record):
+        return 0 if record and value.keys() == field_types(record).keys() else 2
+    written, known = _model_readers.written_keys(record)
+    if not value.keys() <= known:
+        return 2
+    return 0 if written <= value.keys() else 2 if _model_tags.lacks_tag(record, value) else 1
 
 
 def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Function:

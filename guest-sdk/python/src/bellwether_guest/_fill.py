@@ -9,7 +9,7 @@ from typing import Any
 from . import _host
 from ._errors import DecodeError, EncodeError, Error, InvalidError, StageError
 from ._host import call, error_of
-from ._values import decode, encode_computed, encode_given, encode_simplified, is_exact
+from ._values import decode, encode_computed, encode_given, encode_simplified, is_exact, is_guessed
 
 # The caches that have warned, each with what has happened. Once is enough, because the program may well expect it.
 warned: set[tuple[str, str]] = set()
@@ -31,6 +31,9 @@ class _Computed:
         if plain:
             data = encode_given(self.value, plain=True)
             self.data, self.value = data, decode(data, self.wanted)
+            # A dictionary lacks the tag of its model, so each lookup would compute it again.
+            if is_guessed(data, self.wanted):
+                self.data = encode_given(self.value, plain=True)
             return
         try:
             self.data, self.value = encode_computed(self.value, self.wanted)

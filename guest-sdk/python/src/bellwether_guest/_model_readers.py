@@ -108,11 +108,11 @@ def model(kind: Any, converter: Callable[[Any], _Function], *, takes_input: bool
     return convert
 
 
-def fits(kind: type, found: dict[Any, Any]) -> bool:
-    """Whether a model of this class can have written exactly these keys."""
+@functools.lru_cache(CACHED_TYPES)
+def written_keys(kind: type) -> tuple[set[str], set[str]]:
+    """The keys that `set` always writes for a model of this class, and all that it can write."""
     keys, fields = _models.keys_of(kind), _models.fields_of(kind)
-    written = {keys[name][0] for name, field in fields.items() if field.default is not None}
-    return written <= found.keys() <= {first for first, *_ in keys.values()}
+    return {keys[name][0] for name, field in fields.items() if field.default is not None}, {first for first, *_ in keys.values()}
 
 
 def dataclass(kind: Any) -> _Function:

@@ -78,19 +78,23 @@ def named_classes(wanted: Any) -> abc.Mapping[str, type]:
 
 @functools.lru_cache(CACHED_TYPES)
 def _named_classes(wanted: Any) -> dict[str, type]:
-    found: dict[str, type] = {}
+    kinds = (typing.get_origin(choice) or choice for part in named_types(wanted) for choice in choices(part))
+    return {name_of(kind): kind for kind in kinds}
+
+
+def named_types(wanted: Any) -> list[Any]:
+    """A type, its arguments and the types of its fields, at any depth."""
     # By their ids, because a large model names thousands of types, and not all have a hash.
     seen, ids = [wanted], {id(wanted)}
     for current in seen:
         inner = list(typing.get_args(current))
         for choice in choices(current):
             kind = typing.get_origin(choice) or choice
-            found[name_of(kind)] = kind
             has_fields = is_record(kind) or hasattr(kind, "_fields") or is_model(kind)
             inner += [*typing.get_args(choice), *(field_types(kind).values() if has_fields else ())]
         seen += {id(item): item for item in inner if id(item) not in ids}.values()
         ids.update(map(id, inner))
-    return found
+    return seen
 
 
 def is_record(kind: Any) -> bool:

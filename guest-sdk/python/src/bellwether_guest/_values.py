@@ -16,10 +16,12 @@ from typing import Any, Final, NoReturn
 
 import cbor2
 
-from . import _models
+from . import _model_tags, _models
 from ._classes import (
+    CACHED_TYPES,
     MAX_DEPTH,
     OBJECT_TAG,
+    PLAIN,
     SCALARS,
     UnnamedClass,
     build,
@@ -37,7 +39,7 @@ from ._encoder import dumps
 from ._errors import DecodeError, EncodeError, InvalidError
 from ._foreign import TYPESCRIPT, load_typescript
 from ._models import Unset
-from ._types import label, named_classes
+from ._types import field_types, label, named_classes
 
 # The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
 # to fail, or they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to no shared value.
@@ -115,8 +117,11 @@ def encode_content(content: object) -> bytes | None:
     return None if content is MISSING else encode(content, canonical=True)
 
 
-def encode_given(value: object, *, plain: bool = False) -> bytes:
-    """For `set`, which does not know the type of the readers: the plain form if there is one."""
+def encode_given(value: object, *, plain: bool = False, keeps_classes: bool = True) -> bytes:
+    """For `set`, which does not know the type of the readers: the plain form if there is one.
+
+    Without `keeps_classes`, a field of a model may come back as another class that has the same plain form.
+    """
     models: list[object] = []
     try:
         data = encode(value, models=models)
@@ -128,9 +133,9 @@ def encode_given(value: object, *, plain: bool = False) -> bytes:
     # A model can have what its own class would refuse or change, as those of openai have after an unusual response.
     if models and not plain:
         written = [(value, data, models)] if value is models[0] else list(_outermost(models))
-        is_plain_enough = all(_comes_back(model, given, given, inner) for model, given, inner in written)
+        is_plain_enough = all(_comes_back(model, given, given, inner, keeps_classes) for model, given, inner in written)
         with suppress(EncodeError):
-            if not is_plain_enough and all(_comes_back(model, encode_exact(model), given, inner) for model, given, inner in written):
+            if not is_plain_enough and all(_comes_back(model, encode_exact(model), given, inner, keeps_classes) for model, given, inner in written):
                 return encode_exact(value)
     return data
 
@@ -146,7 +151,7 @@ def _outermost(models: list[object]) -> Iterator[tuple[object, bytes, list[objec
             yield model, given, inner
 
 
-def _comes_back(model: object, stored: bytes, given: bytes, inner: list[object]) -> bool:
+def _comes_back(model: object, stored: bytes, given: bytes, inner: list[object], keeps_classes: bool) -> bool:
     """Whether the model's class reads `stored` as a model with the plain form `given`, and with the classes of `inner`."""
     inner_read: list[object] = []
     try:
@@ -154,14 +159,35 @@ def _comes_back(model: object, stored: bytes, given: bytes, inner: list[object])
     except (DecodeError, EncodeError, InvalidError):
         return False
     # The members of a set can have another order.
-    return (read == given or loads(read) == loads(given)) and Counter(map(type, inner)) == Counter(map(type, inner_read))
+    is_equal = (read == given or loads(read) == loads(given)) and Counter(map(type, inner)) == Counter(map(type, inner_read))
+    return is_equal and (not keeps_classes or _declared_classes(inner) <= _declared_classes(inner_read))
 
 
-def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool]) -> tuple[bytes, Any] | None:
+def _declared_classes(models: list[Any]) -> Counter[tuple[type, str, type]]:
+    """Counts the parts of each field by the classes that the field's type names. A member of an enum, for example, has the plain form of a text."""
+    found = Counter[tuple[type, str, type]]()
+    for model in models:
+        owner: Any = type(model)
+        for name, value in vars(model).items():
+            if type(value) in SCALARS or name not in (types := field_types(owner)):
+                continue
+            declared, parts = named_classes(types[name]), [value]
+            for part in parts:
+                kind = type(part)
+                # With that option, the value is what the class declares.
+                is_replaced = isinstance(part, enum.Enum) and part == part.value and owner.model_config.get("use_enum_values")
+                if kind not in PLAIN and name_of(kind) in declared and not is_replaced:
+                    found[owner, name, kind] += 1
+                if kind in (list, tuple, set, frozenset, dict):
+                    parts += [item for item in ((*part, *part.values()) if kind is dict else part) if type(item) not in SCALARS]
+    return found
+
+
+def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool], *, as_hit: bool = False) -> tuple[bytes, Any] | None:
     """The first form that is read as an acceptable value, with that value."""
     for data in forms:
         with suppress(EncodeError, DecodeError):
-            read = decode(data, wanted)
+            read = (decode_hit if as_hit else decode)(data, wanted)
             if accepts(read):
                 return data, read
     return None
@@ -181,12 +207,13 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     models: list[object] = []
     with suppress(EncodeError):
         plain = encode(value, models=models)
-        if found := read_back([plain], wanted, is_right):
-            return found
-        # A model tells a default from a field that it was given.
-        if models and (given := encode(value, unset=Unset.NONE)) != plain and (found := read_back([given], wanted, is_right)):
+        found = _plain_models(value, plain, models, wanted, is_right) if models else read_back([plain], wanted, is_right, as_hit=True)
+        if found:
             return found
     expected = convert_once()
+    # The type has made models of dictionaries that lack their tags.
+    if plain is not None and is_guessed(plain, wanted) and not is_same(expected, value):
+        return encode_computed(expected, wanted)
     exact = encode_exact(expected)
     try:
         read = decode(exact, wanted)
@@ -198,6 +225,29 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     if not is_same(read, expected):
         raise EncodeError(f"a value of type {type(value).__name__} would come back changed: convert it to a dictionary or a dataclass")
     return exact, read
+
+
+def _plain_models(value: object, plain: bytes, models: list[object], wanted: Any, is_right: Callable[[Any], bool]) -> tuple[bytes, Any] | None:
+    """A model tells a default from a field that it was given. So it stores only the defaults that decide its class."""
+    deciding = _model_tags.deciding_fields(wanted)
+    with _model_tags.counting_as_given(models, lambda kind: [name for name in deciding(kind) if _keeps_default(kind, name)]):
+        if found := read_back([plain], wanted, is_right, as_hit=True):
+            return found
+        given = encode(value, unset=Unset.NONE)
+        return None if given == plain else read_back([given], wanted, is_right, as_hit=True)
+
+
+@functools.lru_cache(CACHED_TYPES)
+def _keeps_default(kind: Any, name: str) -> bool:
+    """Whether a stored default is read as itself. A tuple in a field for a list is not."""
+    field = _models.fields_of(kind)[name]
+    if field.is_required() or field.default_factory is not None or type(field.default) in SCALARS:
+        return True
+    if isinstance(field.default, enum.Enum) and kind.model_config.get("use_enum_values"):
+        return False
+    with suppress(EncodeError, InvalidError):
+        return read_back([encode(field.default)], field.annotation, lambda read: is_same(read, field.default)) is not None
+    return False
 
 
 def encode_simplified(value: object, wanted: Any) -> tuple[bytes, Any] | None:
@@ -224,6 +274,32 @@ def decode(data: bytes, wanted: Any = Any) -> Any:
     if is_exact(data):
         return _checked(lambda: convert(_load_exact(data[len(EXACT) :], named_classes(wanted)), wanted, Source.EXACT), wanted)
     return _checked(lambda: convert(load_typescript(data) if data.startswith(TYPESCRIPT) else loads(data), wanted), wanted)
+
+
+def decode_hit(data: bytes, wanted: Any) -> Any:
+    """For a lookup, which can compute the value again. It does not guess the class of a model that was stored without its tag."""
+    if wanted is Any:
+        return decode(data)
+    guessed: list[type] = []
+    token = _model_tags.guesses.set(guessed)
+    try:
+        value = decode(data, wanted)
+    finally:
+        _model_tags.guesses.reset(token)
+    if guessed:
+        raise _Guessed(f"the entry's value lacks the tag of {label(guessed[0])}, and also fits another member of its union")
+    return value
+
+
+class _Guessed(DecodeError): ...
+
+
+def is_guessed(data: bytes, wanted: Any) -> bool:
+    try:
+        decode_hit(data, wanted)
+    except DecodeError as error:
+        return isinstance(error, _Guessed)
+    return False
 
 
 def decode_plain(data: bytes) -> Any:
