@@ -33,6 +33,10 @@ pub(crate) struct OwnedCache<'a> {
 }
 
 impl Owner {
+    pub(crate) fn of(guest: Option<String>) -> Self {
+        Self { guest }
+    }
+
     /// All caches that the options mean.
     pub(crate) async fn inventory(&self, settings: &Settings, stages: &Stages) -> Result<(Runtime, Inventory), Failure> {
         settings.shared_caches(self.guest.as_deref(), stages).await

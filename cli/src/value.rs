@@ -1,5 +1,6 @@
 //! Conversion between CBOR values and text: JSON where possible, otherwise the diagnostic notation of RFC 8949, section 8.
 
+mod diagnostic_reader;
 mod json_reader;
 mod text_reader;
 
@@ -10,6 +11,7 @@ use bellwether::cbor::{plain_form, split_exact};
 use ciborium::Value;
 use serde::{Serialize, Serializer};
 
+pub(crate) use self::diagnostic_reader::{from_diagnostic, from_hex};
 pub(crate) use self::json_reader::{JsonFault, json_to_cbor};
 pub(crate) use self::text_reader::as_utf8;
 

@@ -64,16 +64,17 @@ fn decode_as<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<T> {
 /// ```
 ///
 /// # Errors
-/// The text for the serializer's caller. It names the path of the part.
+/// The text for the serializer's caller. It names the path of the part, and says how a part has changed.
 pub fn decode_strict<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     if let Some((what, _)) = codec::split_exact(bytes) {
         return Err(cannot_keep(what));
     }
     let value = decode::<T>(bytes).map_err(|why| why.to_string())?;
-    match codec::loss(bytes, &encode(&value).map_err(|why| why.to_string())?) {
+    match codec::described_loss(bytes, &encode(&value).map_err(|why| why.to_string())?) {
         None => Ok(value),
-        Some(loss) => {
-            Err(format!("{loss} in the type {}: change the value or the serializer's type", std::any::type_name::<T>()))
+        Some((loss, how)) => {
+            let how = how.map(|how| format!(", because {how}")).unwrap_or_default();
+            Err(format!("{loss} in the type {}{how}: change the value or the serializer's type", std::any::type_name::<T>()))
         }
     }
 }

@@ -1,18 +1,22 @@
 //! Compares a stage with another build of it: each has to read what the other wrote, or they cannot share a `format`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use bellwether::cbor::{DifferenceKind, difference};
+use bellwether::cbor::{DifferenceKind, canonical};
 use bellwether::stage::component::StageComponent;
 use bellwether::stage::{Compressor, Identity, Serializer};
+use bytes::Bytes;
 use ciborium::Value;
 use clap::Args;
 
+use super::field_use::FieldUse;
 use super::identity::KEYS;
+use super::inputs::{self, Origin};
 use super::report::{Comparison, Report};
-use super::values::{FieldUse, encoded, generated, shown, to_compress, vectors};
+use super::values::{encoded, generated, shown, to_compress, vectors};
 use crate::stage_settings::SettingOptions;
-use crate::value::from_cbor;
+use crate::value::{diagnostic, from_cbor};
 
 /// The build that a stage is compared with.
 #[derive(Args)]
@@ -48,6 +52,11 @@ impl std::fmt::Debug for OldBuild {
 struct Reading {
     /// How many inputs the writer has accepted.
     tried: usize,
+    /// How many of those are values of each origin.
+    values: BTreeMap<&'static str, usize>,
+    /// How many values the writer has refused.
+    refused: usize,
+    has_schema: bool,
     /// The first field that the reader has added.
     added: Option<String>,
     /// The first input that the reader got wrong, and its result.
@@ -81,27 +90,46 @@ impl Reading {
     }
 
     async fn values(&mut self, writer: &dyn Serializer, reader: &dyn Serializer, given: &[Value]) {
-        let values: Vec<_> = given.iter().cloned().chain(generated()).filter_map(|value| encoded(&value)).collect();
-        let (before, mut refused, mut fields) = (self.tried, 0, FieldUse::default());
-        for cbor in values.into_iter().chain(vectors().into_iter().map(|(_, cbor)| cbor)) {
-            let Ok(stored) = writer.serialize(cbor.clone()).await else {
-                refused += 1;
+        let own = given.iter().filter_map(|value| Some((Origin::Given, encoded(value)?)));
+        let any = generated().filter_map(|value| encoded(&value)).chain(vectors().into_iter().map(|(_, cbor)| cbor));
+        let values = own.chain(inputs::from_given(writer, given).await).chain(any.map(|cbor| (Origin::Generated, cbor)));
+        let (before, mut fields, mut generated) = (self.tried, FieldUse::default(), [0_usize; 2]);
+        for (origin, cbor) in values.collect::<Vec<_>>() {
+            let stored = writer.serialize(cbor.clone()).await;
+            generated[usize::from(stored.is_ok())] += usize::from(origin == Origin::Generated);
+            let Ok(stored) = stored else {
+                self.refused += 1;
                 continue;
             };
-            // The writer's own reading has the defaults of its schema. So a field counts also if no value sets it.
             let Ok(expected) = writer.deserialize(stored.clone()).await else { continue };
             self.tried += 1;
-            fields.add(&from_cbor(&expected).unwrap_or(Value::Null));
-            match reader.deserialize(stored).await.map(|read| difference(&expected, &read)) {
+            *self.values.entry(origin.name()).or_default() += 1;
+            // The writer's own reading has the defaults of its schema. So a field counts also if no value sets it.
+            let value = |cbor: &[u8]| from_cbor(cbor).unwrap_or(Value::Null);
+            match origin {
+                Origin::Given => fields.add(&value(&expected)),
+                Origin::Generated if expected != cbor => fields.add_defaults(&value(&cbor), &value(&expected)),
+                _ => {}
+            }
+            let plain = |cbor: Bytes| canonical(&cbor).map_or(cbor, Bytes::from);
+            let compare = |read: Bytes| {
+                let (expected, read) = (read != expected).then(|| (plain(expected), plain(read)))?;
+                Some((origin.difference(&expected, &read)?, first_change(&value(&expected), &value(&read))))
+            };
+            match reader.deserialize(stored).await.map(compare) {
                 Ok(None) => {}
-                Ok(Some(found)) if found.kind == DifferenceKind::Added => _ = self.added.get_or_insert(found.path),
-                Ok(Some(found)) => return self.fail(shown(&cbor), found),
+                Ok(Some((found, _))) if found.kind == DifferenceKind::Added => _ = self.added.get_or_insert(found.path),
+                Ok(Some((found, Some(change)))) if found.kind == DifferenceKind::Changed => {
+                    return self.fail(shown(&cbor), format!("{found}: {change}"));
+                }
+                Ok(Some((found, _))) => return self.fail(shown(&cbor), found),
                 Err(why) => return self.fail(shown(&cbor), why),
             }
         }
-        // A format without a schema accepts most values, and the names of their fields mean nothing to it.
-        let has_schema = refused > self.tried - before;
-        self.gap = fields.unset().filter(|_| has_schema).map(|names| format!("no --value sets {names}"));
+        // A format without a schema accepts most values, or any map. The names of their fields mean nothing to it.
+        let [refused, accepted] = generated;
+        self.has_schema = refused > accepted && !inputs::keeps_any_field(writer).await;
+        self.gap = fields.unset().filter(|_| self.has_schema).map(|names| format!("no --value sets {names}"));
         self.require_inputs(before, "the writer refuses every value");
     }
 
@@ -152,11 +180,24 @@ impl Reading {
 
     fn summary(&self) -> String {
         let added = self.added.as_ref().map(|path| format!("; adds `{path}`")).unwrap_or_default();
+        let origins: Vec<_> = self.values.iter().map(|(origin, count)| format!("{count} {origin}")).collect();
+        let origins = if origins.is_empty() { String::new() } else { format!(": {}", origins.join(", ")) };
         match self.is_right() {
-            Some(true) => format!("yes ({} tried){added}", self.tried),
+            Some(true) => format!("yes ({} tried{origins}){added}", self.tried),
             Some(false) => "no".to_owned(),
             None => format!("unknown: {}", self.gap.as_deref().unwrap_or_default()),
         }
+    }
+}
+
+/// The first part that both values have, and in which they differ. A report cuts the whole of a long value off.
+fn first_change(written: &Value, read: &Value) -> Option<String> {
+    match (written, read) {
+        (Value::Map(written), Value::Map(read)) => {
+            written.iter().find_map(|(name, field)| first_change(field, &read.iter().find(|(other, _)| other == name)?.1))
+        }
+        (Value::Array(written), Value::Array(read)) => written.iter().zip(read).find_map(|(one, other)| first_change(one, other)),
+        _ => (encoded(written) != encoded(read)).then(|| format!("{} is read as {}", diagnostic(written), diagnostic(read))),
     }
 }
 
@@ -177,11 +218,15 @@ pub(super) async fn compare(
         ("old reads new", backward.summary()),
         ("may share a format", if may_share_format { "yes" } else { "no" }.to_owned()),
     ]);
+    if is_readable && (forward.has_schema || backward.has_schema) {
+        let limit = "a variant of an enum that no --value has, if no change of a single byte leads to it";
+        report.remarks.push(("not tried", limit.to_owned()));
+    }
     let is_faulty = forward.fault.is_some() || backward.fault.is_some();
     for (reading, what) in
         [(forward, "cannot read what the old build wrote"), (backward, "writes what the old build cannot read")]
     {
-        report.tried += reading.tried;
+        (report.tried, report.refused) = (report.tried + reading.tried + reading.refused, report.refused + reading.refused);
         if let Some((input, result)) = reading.fault {
             report.problem(what, input, result);
         }

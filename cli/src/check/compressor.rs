@@ -8,7 +8,7 @@ use super::report::Report;
 use super::values::to_compress;
 
 pub(super) async fn check(stage: &dyn Compressor, report: &mut Report) {
-    let (mut declined, mut longer) = (Vec::new(), Vec::new());
+    let (mut declined, mut longer, mut ignores_rest) = (Vec::new(), Vec::new(), false);
     for (name, plain) in to_compress() {
         report.tried += 1;
         let size = plain.len() as u64;
@@ -41,6 +41,13 @@ pub(super) async fn check(stage: &dyn Compressor, report: &mut Report) {
             limited(stage, name, &packed, size - 1, report).await;
         }
         damaged(stage, name, &packed, size, report).await;
+        ignores_rest = ignores_rest || stage.decompress([&packed[..], b"more"].concat().into(), size).await.is_ok();
+    }
+    // An envelope has the length of its payload, so only a cache without one is harmed.
+    if ignores_rest {
+        let text = "it ignores bytes after the end of its stream. With `optional_compression`, it can take the beginning of a plain value \
+                    for a stream, and return another value: refuse such bytes";
+        report.remarks.push(("warning", text.to_owned()));
     }
     // Neither is a fault, but each is one for some uses: a cipher must never decline, and a compressor should not cost memory.
     for (remark, inputs) in [("stored as it is", declined), ("stored longer", longer)] {

@@ -7,6 +7,7 @@ use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind, Fetched
 use clap::Args;
 
 use self::against::OldBuild;
+use self::cached_values::CachedValues;
 use self::report::Report;
 use self::serializer::Schema;
 use crate::failure::{Failure, status};
@@ -18,19 +19,26 @@ use crate::world::WorldOptions;
 pub(crate) use self::stage::{StageInput, load as load_stage};
 
 mod against;
+mod cached_values;
 mod compressor;
+mod derived;
+mod field_use;
 mod guest;
 mod identity;
+mod inputs;
 mod report;
 mod serializer;
 mod stage;
 mod values;
+mod variants;
 mod world;
 
 /// Tests a component. Needs no store.
 ///
 /// Stages are called with many inputs: a serializer has to return every value unchanged, a compressor has to restore its input and to refuse
 /// what is damaged, and an identity has to give different entries different names. The smallest input that shows a fault is printed.
+/// Each --value is also tried with one field changed at a time, and with single bytes of its stored form changed, which finds the other
+/// variants of an enum.
 ///
 /// With --against, a stage is compared with an older build. The report says whether each reads what the other wrote, and so whether they may
 /// share a `format`.
@@ -61,6 +69,9 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     input: StageInput,
+
+    #[command(flatten)]
+    cached: CachedValues,
 
     #[command(flatten)]
     schema: Schema,

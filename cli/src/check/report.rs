@@ -30,6 +30,8 @@ pub(super) struct Report {
     pub(super) memory: Option<u64>,
     /// How many inputs or runs were tried.
     pub(super) tried: usize,
+    /// How many of them a serializer has refused to write.
+    pub(super) refused: usize,
     pub(super) calls: Vec<CallTime>,
     /// What is no fault, but matters for some uses: a title and a text.
     pub(super) remarks: Vec<(&'static str, String)>,
@@ -72,6 +74,7 @@ impl Report {
             run: None,
             memory: None,
             tried: 0,
+            refused: 0,
             calls: Vec::new(),
             remarks: Vec::new(),
             comparison: None,
@@ -115,10 +118,15 @@ impl Report {
         rows.extend(self.load.map(|load| ["loaded in".to_owned(), format!("{:.1} ms", millis(load))]));
         rows.extend(self.run.map(|run| ["a run takes".to_owned(), format!("{:.1} ms", millis(run))]));
         rows.extend(self.memory.map(|memory| ["memory".to_owned(), format!("{} KiB", memory.div_ceil(1024))]));
-        rows.extend(self.calls.iter().map(|CallTime { call, time, builtin, .. }| {
-            [(*call).to_owned(), format!("{:.1} µs for 1 KiB; the built-in stage {:.1} µs", micros(*time), micros(*builtin))]
+        rows.extend(self.calls.iter().map(|CallTime { call, size, time, builtin }| {
+            [
+                (*call).to_owned(),
+                format!("{:.1} µs for {size} bytes; the built-in stage {:.1} µs", micros(*time), micros(*builtin)),
+            ]
         }));
-        rows.push(["tried".to_owned(), self.tried.to_string()]);
+        let Self { tried, refused, .. } = self;
+        let apart = if *refused == 0 { String::new() } else { format!(": {} accepted, {refused} refused", tried - refused) };
+        rows.push(["tried".to_owned(), format!("{tried}{apart}")]);
         rows.extend(self.remarks.iter().map(|(title, text)| [(*title).to_owned(), text.clone()]));
         rows.push(["problems".to_owned(), self.problems.len().to_string()]);
         output::table(&rows)?;
@@ -133,7 +141,7 @@ impl Report {
 
     fn to_json(&self) -> serde_json::Value {
         let problem = |Problem { what, input, result, .. }: &Problem| json!({ "what": what, "input": input, "result": result });
-        let call = |CallTime { call, time, builtin, .. }: &CallTime| json!({ "call": call, "microseconds": micros(*time), "builtin_microseconds": micros(*builtin) });
+        let call = |CallTime { call, size, time, builtin }: &CallTime| json!({ "call": call, "bytes": size, "microseconds": micros(*time), "builtin_microseconds": micros(*builtin) });
         json!({
             "file": self.file,
             "kind": self.kind,
@@ -144,6 +152,8 @@ impl Report {
             "memory": self.memory,
             "calls": self.calls.iter().map(call).collect::<Vec<_>>(),
             "tried": self.tried,
+            "accepted": self.tried - self.refused,
+            "refused": self.refused,
             "remarks": self.remarks.iter().map(|(what, text)| json!({ "what": what, "text": text })).collect::<Vec<_>>(),
             "problems": self.problems.iter().map(problem).collect::<Vec<_>>(),
             "advice": self.advice,

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use bellwether::cbor::{DifferenceKind, canonical, difference, special_items};
+use bellwether::cbor::{DifferenceKind, canonical, special_items};
 use bellwether::error::StageFault;
 use bellwether::stage::Serializer;
 use bytes::Bytes;
 use ciborium::Value;
 use clap::Args;
 
+use super::derived::with_extra_field;
+use super::inputs::{self, Origin};
 use super::report::Report;
-use super::values::{encoded, generated, shown, smaller, type_of, vectors, with_extra_field};
+use super::values::{encoded, generated, shown, smaller, type_of, vectors};
 use crate::value::{diagnostic, from_cbor};
 
 /// How many smaller values are tried to find the smallest one with a fault.
@@ -81,10 +83,10 @@ pub(super) async fn check(stage: &dyn Serializer, given: &[Value], schema: Schem
     for value in given {
         check_given(stage, value, schema, report).await;
     }
+    check_derived(stage, given, schema, report).await;
     let (mut seen, mut accepted) = (BTreeSet::new(), 0);
     for value in generated() {
-        report.tried += 1;
-        let fault = fault(stage, &value).await;
+        let fault = counted(fault(stage, &value).await, report);
         accepted += usize::from(fault.as_ref().is_none_or(|fault| fault.kind != FaultKind::Refuses));
         let Some(fault) = fault.filter(|fault| !schema.allows(fault.kind)) else { continue };
         let (value, fault) = smallest(stage, value, fault).await;
@@ -107,16 +109,14 @@ pub(super) async fn check(stage: &dyn Serializer, given: &[Value], schema: Schem
 
 /// The value has to come back whole. With an extra field, it can also be refused.
 async fn check_given(stage: &dyn Serializer, value: &Value, schema: Schema, report: &mut Report) {
-    report.tried += 1;
-    if let Some(fault) = fault(stage, value).await.filter(|fault| !(fault.kind == ADDS && schema.may_refuse)) {
+    if let Some(fault) = counted(fault(stage, value).await, report).filter(|fault| !(fault.kind == ADDS && schema.may_refuse)) {
         if fault.kind == ADDS {
             report.advise(HAS_SCHEMA);
         }
         return fault.report(diagnostic(value), report);
     }
     for value in with_extra_field(value) {
-        report.tried += 1;
-        match fault(stage, &value).await {
+        match counted(fault(stage, &value).await, report) {
             Some(fault) if fault.kind == FaultKind::Refuses || schema.allows(fault.kind) => {}
             Some(Fault { kind: LOSES, result }) => {
                 report.problem("drops an extra field without an error", diagnostic(&value), result);
@@ -128,14 +128,43 @@ async fn check_given(stage: &dyn Serializer, value: &Value, schema: Schema, repo
     }
 }
 
+/// A serializer can refuse each of these values, and add defaults. What it accepts has to come back whole.
+async fn check_derived(stage: &dyn Serializer, given: &[Value], schema: Schema, report: &mut Report) {
+    // A fault of a given value would show in each of its copies.
+    let mut sound = Vec::new();
+    for value in given {
+        if fault(stage, value).await.is_none_or(|fault| fault.kind == ADDS) {
+            sound.push(value.clone());
+        }
+    }
+    let mut seen = BTreeSet::new();
+    for (origin, cbor) in inputs::from_given(stage, &sound).await {
+        let Some(fault) = counted(fault_of(stage, cbor.clone(), origin).await, report) else { continue };
+        let is_allowed = match fault.kind {
+            FaultKind::Refuses => true,
+            LOSES => schema.may_drop && origin == Origin::Derived { is_emptied: true },
+            _ => false,
+        };
+        // The result begins with the path. One example for each is enough.
+        if !is_allowed && seen.insert(fault.result.split(':').next().map(str::to_owned)) {
+            fault.report(shown(&cbor), report);
+        }
+    }
+}
+
+fn counted(fault: Option<Fault>, report: &mut Report) -> Option<Fault> {
+    report.tried += 1;
+    report.refused += usize::from(fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::Refuses));
+    fault
+}
+
 /// A serializer can refuse a date or a set, but must not change one. Each is also tried as a field, where most of them are.
 async fn check_vectors(stage: &dyn Serializer, schema: Schema, report: &mut Report) {
     let mut seen = BTreeSet::new();
     for (name, alone) in vectors() {
         let in_field = from_cbor(&alone).is_ok().then(|| [b"\xa1\x61a", &alone[..]].concat().into());
         for cbor in std::iter::once(alone).chain(in_field) {
-            report.tried += 1;
-            if let Some(fault) = fault_of(stage, cbor.clone()).await
+            if let Some(fault) = counted(fault_of(stage, cbor.clone(), Origin::Generated).await, report)
                 && fault.kind != FaultKind::Refuses
                 && !schema.allows(fault.kind)
                 && seen.insert((fault.kind, special_items(&cbor).next()))
@@ -147,10 +176,10 @@ async fn check_vectors(stage: &dyn Serializer, schema: Schema, report: &mut Repo
 }
 
 async fn fault(stage: &dyn Serializer, value: &Value) -> Option<Fault> {
-    fault_of(stage, encoded(value)?).await
+    fault_of(stage, encoded(value)?, Origin::Generated).await
 }
 
-async fn fault_of(stage: &dyn Serializer, cbor: Bytes) -> Option<Fault> {
+async fn fault_of(stage: &dyn Serializer, cbor: Bytes, origin: Origin) -> Option<Fault> {
     let fault = |kind, why: &StageFault| Some(Fault { kind, result: why.to_string() });
     let bytes = match stage.serialize(cbor.clone()).await {
         Ok(bytes) => bytes,
@@ -162,7 +191,7 @@ async fn fault_of(stage: &dyn Serializer, cbor: Bytes) -> Option<Fault> {
         Ok(Err(why)) => return Some(Fault { kind: FaultKind::ReturnsNoCbor, result: why.to_string() }),
         Err(why) => return fault(FaultKind::FailsToRead, &why),
     };
-    let found = difference(&cbor, &read)?;
+    let found = origin.difference(&cbor, &read)?;
     let read = from_cbor(&read).map_or_else(|why| why, |read| diagnostic(&read));
     // The path comes first, because the report cuts a long value off.
     let result = if found.path.is_empty() { read } else { format!("{found}: {read}") };

@@ -21,8 +21,8 @@ pub(crate) struct StageInput {
     #[command(flatten)]
     settings: SettingOptions,
 
-    /// A value of your own, for a serializer that has a schema. Can be repeated.
-    #[arg(long = "value", value_name = "JSON", value_parser = json, help_heading = "Stages")]
+    /// A value of your own, for a serializer that has a schema: JSON, or what `get` prints, such as h'00ff' for bytes. Can be repeated.
+    #[arg(long = "value", value_name = "JSON", value_parser = parse, help_heading = "Stages")]
     pub(crate) values: Vec<Value>,
 }
 
@@ -32,8 +32,10 @@ impl StageInput {
     }
 }
 
-fn json(text: &str) -> Result<Value, String> {
+fn parse(text: &str) -> Result<Value, String> {
+    let may_be_diagnostic = ["h'", "(", "NaN", "Infinity"].iter().any(|mark| text.contains(mark));
     value::from_json(text.into())
+        .or_else(|of_json| value::from_diagnostic(text).map_err(|why| if may_be_diagnostic { why } else { of_json }))
 }
 
 pub(super) async fn check(
@@ -44,15 +46,16 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     let mut limits = StageLimits::default();
     limits.deadline = options.deadline.unwrap_or(limits.deadline);
+    let given = [options.input.values.clone(), options.cached.read(settings).await?].concat();
     let own = options.input.settings_of(&options.file)?;
     let (component, fresh, load) = load(settings, &options.file, fetched, own.clone(), limits.clone()).await?;
     report.load = Some(load);
     if let Some(file) = &options.old.file {
         let (old, old_settings) = load_old(settings, options, file, &own, limits).await?;
-        against::compare(&component, &old, own.has_same_bytes(&old_settings), &options.input.values, report).await;
+        against::compare(&component, &old, own.has_same_bytes(&old_settings), &given, report).await;
     }
     if let Some(stage) = component.serializer() {
-        serializer::check(stage.as_ref(), &options.input.values, options.schema, report).await;
+        serializer::check(stage.as_ref(), &given, options.schema, report).await;
     }
     if let Some(stage) = component.compressor() {
         compressor::check(stage.as_ref(), report).await;
@@ -60,7 +63,7 @@ pub(super) async fn check(
     if let (Some(stage), Some(fresh)) = (component.identity(), fresh.identity()) {
         identity::check(stage.as_ref(), fresh.as_ref(), report).await;
     }
-    let value = options.input.values.first().cloned().unwrap_or_else(|| stage_times::document(1024));
+    let value = given.first().cloned().unwrap_or_else(|| stage_times::document(1024));
     report.calls = stage_times::measure(&component, &value, 1024).await?;
     if component.draws_random_numbers() {
         let text = "it draws secure random numbers while it writes, but those of a stage are fixed. A cipher would repeat its nonces: \

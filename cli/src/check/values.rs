@@ -1,12 +1,10 @@
 //! Inputs for stages: those at the limits of formats, and random ones, which are the same in every run.
 
-use std::collections::BTreeMap;
-
 use bellwether::cbor::canonical;
 use bytes::Bytes;
 use ciborium::Value;
 
-use crate::value::{diagnostic, of_entry, to_cbor};
+use crate::value::{diagnostic, from_hex, of_entry, to_cbor};
 
 /// A small generator of random numbers (`SplitMix64`).
 struct Random(u64);
@@ -52,7 +50,7 @@ impl Random {
     }
 }
 
-fn integer(number: i128) -> Value {
+pub(super) fn integer(number: i128) -> Value {
     // Numbers outside of 64 bits do not occur here.
     Value::Integer(ciborium::value::Integer::try_from(number).unwrap_or_else(|_| 0.into()))
 }
@@ -60,11 +58,8 @@ fn integer(number: i128) -> Value {
 /// The name and the CBOR of each kind of value that the SDKs store.
 pub(super) fn vectors() -> Vec<(String, Bytes)> {
     let rows: Vec<serde_json::Value> = serde_json::from_str(include_str!("../../wit/values.json")).unwrap_or_default();
-    let row = |row: &serde_json::Value| {
-        let hex = row.get("cbor")?.as_str()?;
-        let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
-        Some((row.get("name")?.as_str()?.to_owned(), bytes.collect::<Option<_>>()?))
-    };
+    let row =
+        |row: &serde_json::Value| Some((row.get("name")?.as_str()?.to_owned(), from_hex(row.get("cbor")?.as_str()?)?.into()));
     rows.iter().filter_map(row).collect()
 }
 
@@ -83,60 +78,6 @@ pub(super) fn generated() -> impl Iterator<Item = Value> {
     const RANDOM: usize = 300;
     let mut random = Random(0);
     at_the_limits().into_iter().chain((0..RANDOM).map(move |_| random.value(4)))
-}
-
-/// Copies of a value, in each of which one map has a field that no schema knows. The first item of a list that has a map stands for the list.
-pub(super) fn with_extra_field(value: &Value) -> Vec<Value> {
-    /// Each copy has the size of the whole value.
-    const MOST: usize = 64;
-    match value {
-        Value::Map(fields) => {
-            let extra = ("field_unknown_to_the_schema".into(), "text".into());
-            let here = fields.iter().cloned().chain([extra]).collect();
-            let below = fields.iter().enumerate().flat_map(|(at, (name, field))| {
-                with_extra_field(field).into_iter().map(move |field| replaced(fields, at, (name.clone(), field)))
-            });
-            std::iter::once(here).chain(below).take(MOST).map(Value::Map).collect()
-        }
-        Value::Array(items) => {
-            let first = items.iter().map(with_extra_field).enumerate().find(|(_, copies)| !copies.is_empty());
-            let (at, copies) = first.unwrap_or_default();
-            copies.into_iter().map(|item| Value::Array(replaced(items, at, item))).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-fn replaced<T: Clone>(parts: &[T], at: usize, part: T) -> Vec<T> {
-    let mut parts = parts.to_vec();
-    parts[at] = part;
-    parts
-}
-
-/// Whether some value has set each field. Two builds that confuse two fields agree as long as both are empty.
-///
-/// A field goes by its name alone, because the paths of a recursive schema have no end.
-#[derive(Default)]
-pub(super) struct FieldUse(BTreeMap<String, bool>);
-
-impl FieldUse {
-    pub(super) fn add(&mut self, value: &Value) {
-        let empty = [Value::Null, false.into(), 0.into(), 0.0.into(), "".into()];
-        let containers = [Value::Bytes(Vec::new()), Value::Array(Vec::new()), Value::Map(Vec::new())];
-        value.as_array().into_iter().flatten().for_each(|item| self.add(item));
-        for (name, field) in value.as_map().into_iter().flatten() {
-            if let Some(name) = name.as_text() {
-                *self.0.entry(name.to_owned()).or_default() |= !empty.contains(field) && !containers.contains(field);
-            }
-            self.add(field);
-        }
-    }
-
-    /// The names of the fields that were always empty.
-    pub(super) fn unset(&self) -> Option<String> {
-        let names: Vec<_> = self.0.iter().filter(|(_, is_set)| !**is_set).map(|(name, _)| format!("`{name}`")).collect();
-        (!names.is_empty()).then(|| names.join(", "))
-    }
 }
 
 /// The values that formats get wrong.

@@ -7,6 +7,7 @@ mod bad_input;
 mod cache;
 mod call;
 mod check;
+mod check_schemas;
 mod components;
 mod compressors;
 mod config;

@@ -5,8 +5,8 @@ use std::fmt::{self, Write as _};
 
 use ciborium_ll::Header;
 
-use super::MAX_NESTING;
 use super::items::{Parts, put, take_item, untagged};
+use super::{MAX_NESTING, change};
 
 /// Where a value that was read differs from the one that was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl fmt::Display for Difference {
 /// The first difference of the most harmful kind. The order of a map's fields and the width of a number are no differences.
 #[must_use]
 pub fn difference(written: &[u8], read: &[u8]) -> Option<Difference> {
-    Comparison::of(written, read, false)
+    Comparison::of(written, read, false).worst
 }
 
 /// What a Rust type has lost or changed of the value that it was read from.
@@ -58,7 +58,16 @@ pub fn difference(written: &[u8], read: &[u8]) -> Option<Difference> {
 /// becomes the equal floating-point number. JSON and JavaScript cannot write that number in any other way.
 #[must_use]
 pub fn loss(written: &[u8], read: &[u8]) -> Option<Difference> {
-    Comparison::of(written, read, true).filter(|found| found.kind != DifferenceKind::Added)
+    Comparison::of(written, read, true).worst.filter(|found| found.kind != DifferenceKind::Added)
+}
+
+/// The [`loss`], and how the item has changed if it is not lost.
+#[must_use]
+pub fn described_loss(written: &[u8], read: &[u8]) -> Option<(Difference, Option<String>)> {
+    let Comparison { worst, changed, .. } = Comparison::of(written, read, true);
+    let worst = worst.filter(|found| found.kind != DifferenceKind::Added)?;
+    let how = changed.filter(|_| worst.kind == DifferenceKind::Changed).map(|(written, read)| change::describe(written, read));
+    Some((worst, how))
 }
 
 enum Step<'a> {
@@ -70,13 +79,15 @@ struct Comparison<'a> {
     is_typed: bool,
     path: Vec<Step<'a>>,
     worst: Option<Difference>,
+    /// The first item that has changed, before and after.
+    changed: Option<(&'a [u8], &'a [u8])>,
 }
 
 impl<'a> Comparison<'a> {
-    fn of(written: &'a [u8], read: &'a [u8], is_typed: bool) -> Option<Difference> {
-        let mut comparison = Self { is_typed, path: Vec::new(), worst: None };
+    fn of(written: &'a [u8], read: &'a [u8], is_typed: bool) -> Self {
+        let mut comparison = Self { is_typed, path: Vec::new(), worst: None, changed: None };
         comparison.compare(written, read);
-        comparison.worst
+        comparison
     }
 
     fn compare(&mut self, written: &'a [u8], read: &'a [u8]) {
@@ -86,14 +97,14 @@ impl<'a> Comparison<'a> {
         let (mut one, mut other) = (Parts(untagged(written)), Parts(untagged(read)));
         let tags = |item: &[u8], rest: &Parts<'_>| shortest(item.strip_suffix(rest.0).unwrap_or_default());
         if self.path.len() > MAX_NESTING || tags(written, &one) != tags(read, &other) {
-            return self.note(DifferenceKind::Changed);
+            return self.note_change(written, read);
         }
         match (one.next().map(|(head, _)| head), other.next().map(|(head, _)| head)) {
             (Some(Header::Map(_)), Some(Header::Map(_))) => self.maps(one, other),
             (Some(Header::Array(_)), Some(Header::Array(_))) => self.lists(one, other),
             (Some(number), Some(Header::Float(float))) if self.is_typed && is_equal_number(number, float) => {}
             (Some(_), Some(_)) if shortest(written) == shortest(read) => {}
-            _ => self.note(DifferenceKind::Changed),
+            _ => self.note_change(written, read),
         }
     }
 
@@ -130,6 +141,13 @@ impl<'a> Comparison<'a> {
         self.path.push(step);
         look(self);
         self.path.pop();
+    }
+
+    fn note_change(&mut self, written: &'a [u8], read: &'a [u8]) {
+        if self.worst.as_ref().is_none_or(|worst| worst.kind < DifferenceKind::Changed) {
+            self.changed = Some((written, read));
+        }
+        self.note(DifferenceKind::Changed);
     }
 
     fn note(&mut self, kind: DifferenceKind) {

@@ -10,6 +10,7 @@
 use std::fmt::Display;
 
 mod address;
+mod change;
 mod decode;
 mod difference;
 mod encode;
@@ -21,7 +22,7 @@ mod quoted_keys;
 mod usage;
 
 pub use decode::decode;
-pub use difference::{Difference, DifferenceKind, difference, is_field_name, loss};
+pub use difference::{Difference, DifferenceKind, described_loss, difference, is_field_name, loss};
 pub use encode::Encoded;
 pub use exact::{plain_form, split_exact};
 pub use forms::{encode, encode_readable};

@@ -13,6 +13,8 @@ mod typed;
 mod values;
 mod write;
 
+#[doc(hidden)]
+pub use bellwether_cbor::loss;
 pub use bellwether_cbor::{Difference, DifferenceKind, plain_form, special_items, split_exact};
 pub use canonical::canonical;
 pub use check::check;

@@ -23,6 +23,6 @@ def decompress(packed: bytes, max_size: int) -> bytes:
         plain = unpacking.decompress(packed[SIZE:], size + 1)
     except zlib.error as why:
         raise ValueError(f"the entry is damaged: {why}") from why
-    if len(plain) != size:
+    if len(plain) != size or not unpacking.eof or unpacking.unused_data:
         raise ValueError("the entry is damaged")
     return plain

@@ -17,15 +17,20 @@ impl Pipeline {
                 None => Ok(plain),
             };
         };
+        let mut mistaking = None;
         if self.layout.optional_compression {
             if let Some(compressed) = self.compress(stage, plain.clone()).await? {
                 return Ok(compressed);
             }
-            if self.mistaken_for_compressed(&plain).await?.is_none() {
+            mistaking = self.mistaken_for_compressed(&plain).await?;
+            if mistaking.is_none() {
                 return Ok(plain);
             }
         }
-        let compressed = self.stages.charged(stage.stage().compress_always(plain)).await.map_err(compression_error(stage))?;
+        let compressed = match (self.stages.charged(stage.stage().compress_always(plain)).await, mistaking) {
+            (Err(StageFault::Declined), Some(reader)) => return Err(accepts_plain_value(reader)),
+            (result, _) => result.map_err(compression_error(stage))?,
+        };
         self.check_payload(stage, &compressed)?;
         Ok(compressed)
     }
@@ -82,6 +87,12 @@ impl Pipeline {
 /// Whether a compressor has answered that it did not write the bytes.
 fn is_other_format(error: &Error) -> bool {
     matches!(error, Error::Stage(StageError { why: StageFault::Refused(_), .. }))
+}
+
+fn accepts_plain_value(stage: &Registered<dyn Compressor>) -> Error {
+    let why = "it would decompress this uncompressed value, so `optional_compression` cannot store that: have it refuse bytes that it \
+               did not write, such as bytes after the end of its stream";
+    stage_error(stage, StageKind::Compressor, "recognise its entries")(StageFault::Refused(why.to_owned()))
 }
 
 fn ambiguous(stage: &Registered<dyn Compressor>, what: &str) -> Error {

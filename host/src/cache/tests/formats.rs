@@ -218,6 +218,16 @@ async fn declining_compressor_fails_without_an_envelope() {
 }
 
 #[tokio::test]
+async fn compressor_that_accepts_a_plain_value_is_named_as_the_cause() {
+    let stages = Stages::builtin().with_compressor("idle", Arc::new(Idle)).unwrap();
+    let optional = CacheSettings::default().layout(ForeignLayout::default().optional_compression(true));
+    let caches = caches().with_stages(stages).with_settings("pages", optional).unwrap();
+    let cache = caches.cache("pages").settings(plain("json", "idle")).open().unwrap();
+    let why = cache.set("a", &1, None).await.unwrap_err().to_string();
+    assert!(why.contains("would decompress this uncompressed value"), "{why}");
+}
+
+#[tokio::test]
 async fn typed_values_have_a_form_that_their_serializer_reads_back() {
     #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize, serde::Deserialize)]
     #[serde(untagged)]
