@@ -71,6 +71,124 @@ def test_computed_dictionary_without_a_tag_is_a_hit(options):
     assert own.get("a") == {"status": "paid", "order": 7}
 
 
+class Refund(BaseModel):
+    order: int
+    reason: str = ""
+
+
+class Text(BaseModel):
+    body: str
+    format: Literal["plain", "md"] = "plain"
+
+
+class Note(BaseModel):
+    body: str
+    pinned: bool = False
+
+
+@pytest.mark.parametrize("options", [{}, {"plain": True}, {"serializer": "json"}])
+@pytest.mark.parametrize("members", [(Paid, Refund), (Refund, Paid), (Text, Note), (Note, Text)])
+@pytest.mark.parametrize("computed", [0, 1])
+def test_entry_without_a_tag_is_computed_once_if_only_one_member_has_a_tag(members, computed, options):
+    own, wanted = Cache("mixed", **options), members[0] | members[1]
+    entry = {"order": 7} if Paid in members else {"body": "a"}
+    own.set("a", entry)
+    assert own.get("a", type=wanted) == members[0](**entry)
+    value, calls = members[computed](**entry), []
+    for _ in range(2):
+        assert own.get_or_compute("a", lambda: calls.append(1) or value, type=wanted) == value
+    assert (len(calls), own.get("a", type=wanted), own.get("a")) == (1, value, value.model_dump())
+
+
+def test_first_member_that_fits_takes_an_entry_unless_it_would_ignore_a_tag():
+    class Parcel(BaseModel):
+        order: int
+        grams: int = 0
+        is_sent: bool = False
+
+    cache.set("a", {"order": 7, "grams": 1})
+    assert cache.get("a", type=Refund | Parcel) == cache.get_or_compute("a", never, type=Refund | Parcel) == Refund(order=7)
+    cache.get_or_compute("b", lambda: Declined(order=7), type=Declined)
+    assert cache.get("b", type=Refund | Declined) == cache.get_or_compute("b", never, type=Refund | Declined) == Declined(order=7)
+
+
+@pytest.mark.parametrize(
+    "field",
+    [
+        (Paid, Paid(order=1)),
+        (Paid | Declined, Declined(order=1)),
+        (list[Paid], [Paid(order=1)]),
+        (set[int], Field(default_factory=tuple)),
+        (list[int], ()),
+    ],
+)
+def test_default_does_not_cost_a_computed_model_its_plain_form(field):
+    job = create_model("Job", n=(int, ...), other=field)
+    for key, wanted in enumerate([job, job | Note, job | Paid]):
+        for compute in (lambda: job(n=1), never):
+            assert cache.get_or_compute(str(key), compute, type=wanted) == job(n=1)
+        assert cache.get(str(key))["n"] == 1
+    assert cache.get("0") == {"n": 1}
+
+
+class Login(BaseModel):
+    key: SecretStr = SecretStr("dev-secret")
+
+
+@pytest.mark.parametrize(
+    "field",
+    [
+        (SecretStr, SecretStr("dev-secret")),
+        (SecretStr, "dev-secret"),
+        (list[SecretStr], [SecretStr("dev-secret")]),
+        (Login, Login(key="dev-secret")),
+        (str, Field("dev-secret", exclude=True)),
+    ],
+)
+@pytest.mark.parametrize("other", [str, Note, Paid])
+def test_computed_model_does_not_store_the_default_of_a_secret(field, other):
+    account = create_model("Account", order=(int, ...), key=field)
+    for compute in (lambda: account(order=1), never):
+        assert cache.get_or_compute("a", compute, type=account | other) == account(order=1)
+    assert cache.get("a") == {"order": 1}
+
+
+def test_later_member_with_a_secret_keeps_the_plain_form():
+    account = create_model("Account", order=(int, ...), role=(str, "guest"), key=(SecretStr, SecretStr("dev-secret")))
+    for compute in (lambda: account(order=1), never):
+        assert cache.get_or_compute("a", compute, type=Refund | account) == account(order=1)
+    assert cache.get("a") == {"order": 1, "role": "guest"}
+
+
+def test_only_model_of_a_union_stores_no_defaults():
+    cache.get_or_compute("a", lambda: Refund(order=7), type=Refund | str)
+    assert cache.get("a") == {"order": 7}
+
+
+def test_optional_tag_is_stored():
+    first, second = (create_model(tag, status=(Literal[tag] | None, tag), order=(int, ...)) for tag in "xy")
+    cache.get_or_compute("a", lambda: second(order=7), type=second)
+    assert cache.get_or_compute("a", never, type=first | second) == second(order=7)
+
+
+def test_tag_of_a_model_with_enum_values_is_stored():
+    class Painted(BaseModel, use_enum_values=True):
+        colour: Literal[Colour.RED] = Colour.RED
+        order: int
+
+    value = Painted(order=7)
+    for compute in (lambda: value, never):
+        assert cache.get_or_compute("a", compute, type=Painted | Paid) == value
+    assert (cache.get("a"), type(value.colour)) == ({"colour": "red", "order": 7}, Colour)
+
+
+def test_set_keeps_the_plain_form_if_that_gives_an_equal_value_of_the_fields_type():
+    shirt, other = (create_model("Shirt", colour=(wanted, ...)) for wanted in (Colour | str, str))
+    cache.set("a", shirt(colour=Colour.RED))
+    assert cache.get("a") == {"colour": "red"}
+    assert (cache.get("a", type=shirt), cache.get("a", type=other)) == (shirt(colour=Colour.RED), other(colour="red"))
+
+
 class Settings(BaseModel):
     """pydantic does not convert a default."""
 

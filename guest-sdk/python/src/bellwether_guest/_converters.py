@@ -261,7 +261,8 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
     records = [kind if is_record(kind := typing.get_origin(member) or member) or is_model(kind) else None for member in members]
     has_records, is_exact = any(records), source is Source.EXACT
     # A list of numbers stays one under `bytes | list[int]`.
-    is_ambiguous = source is Source.PLAIN and sum(member is not type(None) for member in members) > 1
+    has_choice = sum(member is not type(None) for member in members) > 1
+    is_ambiguous, can_guess = has_choice and source is Source.PLAIN, has_choice and not is_exact
     literally = _union(members, Source.LITERAL) if is_ambiguous else None
 
     def convert_union(value: Any) -> Any:
@@ -277,7 +278,7 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
         ordered = functions
         if has_records and isinstance(value, dict):
             # A record ignores unknown fields, so one with fewer fields would take the value of a later member.
-            ranks = [_rank(record, value) for record in records]
+            ranks = _ranks(records, value)
             ordered = [function for rank in range(3) for own, function in zip(ranks, functions) if own == rank]
         problems = []
         for function in ordered:
@@ -286,31 +287,67 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
             except (TypeError, ValueError) as why:
                 problems.append(str(why))
                 continue
-            if type(value) is dict and not is_exact and (guesses := _model_tags.guesses.get()) is not None:
+            if type(value) is dict and can_guess and (guesses := _model_tags.guesses.get()) is not None:
                 kind = type(result)
-                if _model_tags.lacks_tag(kind, value) and any(_reads_a_model(other, value) for other in functions if other is not function):
-                    guesses.append(kind)
+                if (missing := _model_tags.missing_fields(kind, value)) and _has_rival(kind, value, zip(records, functions), function):
+                    guesses.append((kind, missing))
             return result
         raise TypeError("; ".join(problems))
 
     return convert_union
 
 
-def _reads_a_model(function: _Function, value: object) -> bool:
+def _has_rival(kind: type, value: dict[Any, Any], members: abc.Iterable[tuple[Any, _Function]], chosen: _Function) -> bool:
+    """Whether another member of a union also reads the entry as a model, and the entry lacks the tag of one of the two."""
+    lacks_tag = _model_tags.lacks_tag(kind, value)
+
+    def is_rival(other: type) -> bool:
+        return lacks_tag or (_model_tags.lacks_tag(other, value) and not any(_model_tags.ignores(other, key) for key in value))
+
+    # What the other members would guess does not matter.
+    token = _model_tags.guesses.set(None)
     try:
-        return is_model(type(function(value)))
-    except (TypeError, ValueError):
+        for record, function in members:
+            # The keys rule out most members, and cost less than a read.
+            if function is not chosen and (not is_model(record) or is_rival(record)):
+                with suppress(TypeError, ValueError):
+                    if is_model(other := type(function(value))) and is_rival(other):
+                        return True
         return False
+    finally:
+        _model_tags.guesses.reset(token)
 
 
-def _rank(record: Any, value: dict[Any, Any]) -> int:
-    """0 if a member of a union can have written exactly these keys, 1 for a model that would only add defaults, and 2 for any other."""
-    if not is_model(record):
-        return 0 if record and value.keys() == field_types(record).keys() else 2
-    written, known = _model_readers.written_keys(record)
-    if not value.keys() <= known:
-        return 2
-    return 0 if written <= value.keys() else 2 if _model_tags.lacks_tag(record, value) else 1
+def _ranks(records: list[Any], value: dict[Any, Any]) -> list[int]:
+    """For each member of a union, 0 if it can have written exactly these keys, 2 if it would ignore what decides for another one, and else 1.
+
+    Entries without defaults rely on the order of the members, because each was stored after that order had given its class.
+    """
+    ranks, deciding = [], set[str]()
+    for record in records:
+        if is_model(record):
+            written, known = _model_readers.written_keys(record)
+            is_known = value.keys() <= known
+            has_keys = is_known and written <= value.keys()
+            if is_known and not has_keys:
+                deciding.update(_deciding_keys(record, value))
+        else:
+            has_keys = record and value.keys() == field_types(record).keys()
+        ranks.append(0 if has_keys else 1)
+    for index, record in enumerate(records if deciding else ()):
+        if is_model(record) and any(_model_tags.ignores(record, key) for key in deciding):
+            ranks[index] = 2
+    return ranks
+
+
+def _deciding_keys(model: type, value: dict[Any, Any]) -> abc.Iterable[str]:
+    """The tags of a model in an entry, or all keys if the entry lacks only such defaults as no computation stores."""
+    # That module imports this one.
+    from ._values import may_store_default
+
+    if any(may_store_default(model, name) for name in _model_tags.missing_fields(model, value)):
+        return value.keys() & _model_tags.tag_keys(model)
+    return value.keys()
 
 
 def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Function:

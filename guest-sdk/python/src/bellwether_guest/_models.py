@@ -11,6 +11,9 @@ from typing import Any
 # A function can define new classes in each call.
 _CACHED_MODELS = 1024
 
+# A reader can make their values again.
+EMPTY_FACTORIES = (list, dict, set, tuple, frozenset)
+
 _WRAPPERS = {"_SecretBase", "_SecretField", "_BaseUrl", "_BaseMultiHostUrl", "Url", "MultiHostUrl"}
 
 
@@ -124,7 +127,7 @@ def _given(model: Any) -> set[str]:
 
 def _is_default(value: Any, field: Any) -> bool:
     if field.default_factory is not None:
-        return field.default_factory in (list, dict, set, tuple, frozenset) and type(value) is field.default_factory and not value
+        return field.default_factory in EMPTY_FACTORIES and type(value) is field.default_factory and not value
     return value is field.default or (type(value) is type(field.default) and (value == field.default) is True)
 
 
@@ -140,6 +143,14 @@ def is_wrapper(kind: type) -> bool:
     bases = {base.__name__ for base in kind.__mro__ if str(base.__module__).partition(".")[0] in ("pydantic", "pydantic_core")}
     # pydantic 1 has a class of that name too.
     return bool(bases & _WRAPPERS) or ("ByteSize" in bases and hasattr(kind, "__get_pydantic_core_schema__"))
+
+
+def has_secret(wanted: Any) -> bool:
+    """Whether it is the type of a secret, or a class of pydantic with a field that is a secret or has `exclude=True`."""
+    if hasattr(wanted, "get_secret_value"):
+        return True
+    fields = fields_of(wanted).values() if is_model(wanted) or hasattr(wanted, "__pydantic_fields__") else ()
+    return any(field.exclude or hasattr(field.annotation, "get_secret_value") for field in fields)
 
 
 def unwrap(wrapper: Any) -> Any:

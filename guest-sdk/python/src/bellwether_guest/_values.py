@@ -12,6 +12,7 @@ import functools
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from contextvars import Context
 from typing import Any, Final, NoReturn
 
 import cbor2
@@ -39,7 +40,7 @@ from ._encoder import dumps
 from ._errors import DecodeError, EncodeError, InvalidError
 from ._foreign import TYPESCRIPT, load_typescript
 from ._models import Unset
-from ._types import field_types, label, named_classes
+from ._types import choices, field_types, label, named_classes
 
 # The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
 # to fail, or they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to no shared value.
@@ -84,10 +85,12 @@ def encode(
     classes: set[type] | None = None,
     models: list[object] | None = None,
     unset: Unset = Unset.UNLESS_NONE,
+    prepare: Callable[[Any], None] | None = None,
 ) -> bytes:
     """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses, models and enums.
 
     `classes` collects the classes of the parts that are no scalars, and `models` the models of pydantic, each before those within it.
+    `prepare` gets each model before it is taken apart.
     """
 
     def simplify(other: Any) -> object:
@@ -102,6 +105,8 @@ def encode(
         if _models.is_model(kind):
             if models is not None:
                 models.append(other)
+            if prepare is not None:
+                prepare(other)
             hidden = _models.hidden(other) if canonical else {}
             return other.root if _models.is_root(kind) and not hidden else _models.entries(other, Unset.ALL if canonical else unset) | hidden
         return _models.unwrap(other) if _models.is_wrapper(kind) else _refuse(other)
@@ -171,12 +176,13 @@ def _declared_classes(models: list[Any]) -> Counter[tuple[type, str, type]]:
         for name, value in vars(model).items():
             if type(value) in SCALARS or name not in (types := field_types(owner)):
                 continue
+            # Other readers need the plain form, which gives this field an equal value of a type that it declares.
+            if isinstance(value, enum.Enum) and value == value.value and type(value.value) in choices(types[name]):
+                continue
             declared, parts = named_classes(types[name]), [value]
             for part in parts:
                 kind = type(part)
-                # With that option, the value is what the class declares.
-                is_replaced = isinstance(part, enum.Enum) and part == part.value and owner.model_config.get("use_enum_values")
-                if kind not in PLAIN and name_of(kind) in declared and not is_replaced:
+                if kind not in PLAIN and name_of(kind) in declared and not _model_tags.becomes_its_value(owner, part):
                     found[owner, name, kind] += 1
                 if kind in (list, tuple, set, frozenset, dict):
                     parts += [item for item in ((*part, *part.values()) if kind is dict else part) if type(item) not in SCALARS]
@@ -207,9 +213,15 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     models: list[object] = []
     with suppress(EncodeError):
         plain = encode(value, models=models)
-        found = _plain_models(value, plain, models, wanted, is_right) if models else read_back([plain], wanted, is_right, as_hit=True)
-        if found:
+        if not models and (found := read_back([plain], wanted, is_right, as_hit=True)):
             return found
+        # A model tells a default from a field that it was given. So it stores only the defaults that decide its class.
+        for is_stored in _default_choices(wanted) if models else ():
+            with _model_tags.counting_as_given(is_stored) as prepare:
+                if found := read_back([encode(value, unset=Unset.NONE, prepare=prepare)], wanted, is_right, as_hit=True):
+                    return found
+            # It can have copied a prepared model.
+            convert_once.cache_clear()
     expected = convert_once()
     # The type has made models of dictionaries that lack their tags.
     if plain is not None and is_guessed(plain, wanted) and not is_same(expected, value):
@@ -227,26 +239,34 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     return exact, read
 
 
-def _plain_models(value: object, plain: bytes, models: list[object], wanted: Any, is_right: Callable[[Any], bool]) -> tuple[bytes, Any] | None:
-    """A model tells a default from a field that it was given. So it stores only the defaults that decide its class."""
-    deciding = _model_tags.deciding_fields(wanted)
-    with _model_tags.counting_as_given(models, lambda kind: [name for name in deciding(kind) if _keeps_default(kind, name)]):
-        if found := read_back([plain], wanted, is_right, as_hit=True):
-            return found
-        given = encode(value, unset=Unset.NONE)
-        return None if given == plain else read_back([given], wanted, is_right, as_hit=True)
+def _default_choices(wanted: Any) -> list[_model_tags.Choice]:
+    """All defaults that decide a class. If those would change the value, only the tags or none, because the exact form has fewer readers."""
+    decides = _model_tags.decides(wanted)
+
+    def is_stored(kind: type, name: str) -> bool:
+        return decides(kind, name) and may_store_default(kind, name)
+
+    return [is_stored, lambda kind, name: _model_tags.is_tag(kind, name) and is_stored(kind, name), lambda kind, name: False]
 
 
 @functools.lru_cache(CACHED_TYPES)
-def _keeps_default(kind: Any, name: str) -> bool:
-    """Whether a stored default is read as itself. A tuple in a field for a list is not."""
+def may_store_default(kind: Any, name: str) -> bool:
+    """Whether it has no secret, and is read as itself. A tuple in a field for a list is not."""
     field = _models.fields_of(kind)[name]
-    if field.is_required() or field.default_factory is not None or type(field.default) in SCALARS:
+    if field.is_required() or field.default_factory not in (None, *_models.EMPTY_FACTORIES):
+        # Such a field is stored in any case.
         return True
-    if isinstance(field.default, enum.Enum) and kind.model_config.get("use_enum_values"):
-        return False
+    default = field.default if field.default_factory is None else field.default_factory()
+    classes: set[type] = set()
     with suppress(EncodeError, InvalidError):
-        return read_back([encode(field.default)], field.annotation, lambda read: is_same(read, field.default)) is not None
+        data = encode(default, classes=classes)
+        if not _model_tags.is_tag(kind, name) and (field.exclude or any(map(_models.has_secret, {*classes, *choices(field.annotation)}))):
+            return False
+        if type(default) in SCALARS or _model_tags.becomes_its_value(kind, default):
+            return True
+        if not (isinstance(default, enum.Enum) and kind.model_config.get("use_enum_values")):
+            # A read can be under way, whose notes are not about this value.
+            return Context().run(read_back, [data], field.annotation, lambda read: is_same(read, default)) is not None
     return False
 
 
@@ -280,14 +300,16 @@ def decode_hit(data: bytes, wanted: Any) -> Any:
     """For a lookup, which can compute the value again. It does not guess the class of a model that was stored without its tag."""
     if wanted is Any:
         return decode(data)
-    guessed: list[type] = []
+    guessed: list[tuple[type, list[str]]] = []
     token = _model_tags.guesses.set(guessed)
     try:
         value = decode(data, wanted)
     finally:
         _model_tags.guesses.reset(token)
-    if guessed:
-        raise _Guessed(f"the entry's value lacks the tag of {label(guessed[0])}, and also fits another member of its union")
+    for kind, missing in guessed:
+        # A new computation has to store more than this entry has, or it would be repeated for ever.
+        if any(_model_tags.is_tag(kind, name) or may_store_default(kind, name) for name in missing):
+            raise _Guessed(f"the entry's value lacks a tag, and fits both {label(kind)} and another member of its union")
     return value
 
 
