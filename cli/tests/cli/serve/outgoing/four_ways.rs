@@ -191,15 +191,16 @@ fn balancer_of(backend: &Backend) -> (String, Arc<AtomicBool>) {
 }
 
 #[test]
-#[ignore = "it waits for 50 s: the check `pings` runs it"]
-fn ping_ends_a_request_without_a_timeout_on_a_silent_connection() {
+fn silent_connection_of_http_2_is_left_after_several_short_timeouts() {
     let backend = Backend::with(answer);
     let (balancer, is_lost) = balancer_of(&backend);
     let (serving, way) = (serving(&backend, "test-http"), ("https", &*balancer));
     assert_eq!(relay(&serving, way, "GET /bytes/1"), "200 x");
     is_lost.store(true, Relaxed);
-    assert_eq!(relay(&serving, way, "POST /echo"), "ErrorCode::ConnectionTerminated");
-    assert_eq!(relay(&serving, way, "GET /bytes/1"), "200 x");
+    for _ in 0..3 {
+        relay(&serving, way, "GET /bytes/1 first-byte=200");
+    }
+    assert_eq!(relay(&serving, way, "GET /bytes/1 first-byte=10000"), "200 x");
 }
 
 #[test]

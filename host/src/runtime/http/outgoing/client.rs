@@ -31,9 +31,6 @@ use crate::util::weak_map::WeakMap;
 /// The most unused connections of a tenant to one host.
 const IDLE_CONNECTIONS: usize = 128;
 
-/// After this silence, a connection of HTTP/2 with open requests gets a ping. It is closed if the answer takes over 20 s.
-const PING_AFTER: Duration = Duration::from_secs(30);
-
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) type Pool = Client<TimedConnector<TlsConnector>, WasiBody>;
@@ -67,13 +64,12 @@ impl Pools {
         self.single_use.get_or_init(|| self.new_pool(0))
     }
 
+    /// It sends no pings. One that waits behind a slow upload, or for a busy server, would end requests within their timeouts.
     fn new_pool(&self, idle_connections: usize) -> Pool {
         Client::builder(TenantExecutor(Arc::clone(&self.account)))
-            .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(Duration::from_secs(30))
             .pool_max_idle_per_host(idle_connections)
-            .http2_keep_alive_interval(PING_AFTER)
             .http2_initial_stream_window_size(REQUEST_BYTES)
             // Replies that one call does not read must not use up the window of the tenant's other calls.
             .http2_initial_connection_window_size(1 << 30)

@@ -41,8 +41,7 @@ fn own_code(why: Cause<'_>) -> Option<Error> {
         return of_io(why.kind());
     }
     if let Some(why) = why.downcast_ref::<hyper::Error>() {
-        // The only timeout of hyper here is that of a ping.
-        let is_cut_off = why.is_incomplete_message() || why.is_canceled() || why.is_closed() || why.is_timeout();
+        let is_cut_off = why.is_incomplete_message() || why.is_canceled() || why.is_closed();
         return is_cut_off.then_some(Error::ConnectionTerminated);
     }
     if let Some(why) = why.downcast_ref::<h2::Error>() {

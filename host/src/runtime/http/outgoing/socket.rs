@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::util::lock;
 
-/// A request that is given up sooner says nothing about its connection.
+/// A shorter silence says nothing about a connection.
 const SILENCE: Duration = Duration::from_millis(500);
 
 pub(super) struct Socket {
@@ -32,7 +32,24 @@ pub(super) struct Socket {
 struct Closing {
     is_wanted: AtomicBool,
     writer: AtomicWaker,
-    last_read: Mutex<Option<Instant>>,
+    silence: Mutex<Silence>,
+}
+
+#[derive(Default)]
+struct Silence {
+    last_read: Option<Instant>,
+    /// The beginning of the first request that was given up since then. Each request may wait for less than [`SILENCE`].
+    unanswered: Option<Instant>,
+}
+
+impl Silence {
+    /// Notes a request that is given up, and returns whether the connection may be lost.
+    fn give_up(&mut self, began: Instant) -> bool {
+        if self.last_read < Some(began) {
+            self.unanswered = Some(self.unanswered.map_or(began, |first| first.min(began)));
+        }
+        self.unanswered.is_some_and(|first| first.elapsed() > SILENCE)
+    }
 }
 
 /// Ends the use of a connection by a request that is given up. That request `began` at this time.
@@ -45,8 +62,8 @@ pub(super) fn close(connection: &Connected, began: Instant) {
         connection.poison();
         closing.is_wanted.store(true, SeqCst);
         closing.writer.wake();
-    } else if began.elapsed() > SILENCE && *lock(&closing.last_read) < Some(began) {
-        // The connection may be lost. Its other requests go on, but new ones get another connection.
+    } else if lock(&closing.silence).give_up(began) {
+        // Its other requests go on, but new ones get another connection.
         connection.poison();
     }
 }
@@ -82,7 +99,7 @@ impl AsyncRead for Socket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        *lock(&self.closing.last_read) = Some(Instant::now());
+        *lock(&self.closing.silence) = Silence { last_read: Some(Instant::now()), unanswered: None };
         // A reply without a length must not look complete.
         let is_cut = self.is_reset && buffer.filled().len() == before;
         Poll::Ready(if is_cut { Err(ErrorKind::ConnectionReset.into()) } else { Ok(()) })
