@@ -189,6 +189,29 @@ def test_library_with_its_own_connections_is_answered(upstream, scheme):
     assert [(request.url, request.body) for request in seen] == [(f"{scheme}://{upstream}/ok?signed", b"A")] * 2
 
 
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_own_connection_learns_its_peer_only_from_the_url(upstream, scheme):
+    base, peers = urllib3.connection_from_url(f"{scheme}://{upstream}"), []
+
+    class Checking(getattr(urllib3.connection, f"{scheme.upper()}Connection")):
+        def getresponse(self):
+            self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            peers.append((self.sock.getpeername(), self.sock.gettimeout()))
+            response = super().getresponse()
+            peers.append((self.sock.getpeername(), self.sock.gettimeout()))
+            return response
+
+    kind = type("Pool", (type(base),), {"ConnectionCls": Checking})
+    answering(http.Response(200, body=b"answered"))
+    pool = kind(base.host, base.port, timeout=7)
+    assert [pool.request("GET", "/ok").data for _ in range(2)] == [b"answered"] * 2
+    assert peers == [(("127.0.0.1", base.port), 7)] * 4
+    # A socket would have another address for these.
+    for host in ("localhost", "0.0.0.0"):
+        with pytest.raises(AttributeError, match=r"no `getpeername`.*IP address"):
+            kind(host, base.port).request("GET", "/ok")
+
+
 def test_context_that_leaves_the_host_name_to_urllib3_is_accepted(url):
     answering(http.Response(200))
     context = ssl.create_default_context()
@@ -244,6 +267,18 @@ def test_request_past_the_answer_needs_the_permission_of_the_test(send, upstream
     answering(http.Response(200))
     testing.reset()
     assert send(address) == b"a"
+
+
+@pytest.mark.parametrize("library", [httpx, httpx2])
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_asynchronous_client_names_why_it_is_refused(library, scheme, upstream, secure_upstream):
+    async def send():
+        async with library.AsyncClient(trust_env=False) as sender:
+            await sender.get(f"{scheme}://{secure_upstream if scheme == 'https' else upstream}/ok")
+
+    answering(http.Response(200))
+    with pytest.raises(library.ConnectError, match='`sockets="all"`'):
+        asyncio.run(send())
 
 
 def test_other_protocol_keeps_its_socket_unless_the_test_refuses_all(upstream):

@@ -125,6 +125,20 @@ def with_guard(owner: object, name: str, url: str, client: Any = requests) -> ob
         setattr(owner, name, original)
 
 
+def with_own_connection(url: str) -> object:
+    class Connection(urllib3.connection.HTTPConnection):
+        def getresponse(self) -> Any:
+            seen.append((self.sock.getpeername()[0], self.sock.getsockname()[0]))
+            return super().getresponse()
+
+    class Pool(urllib3.HTTPConnectionPool):
+        ConnectionCls = Connection
+
+    seen: list[object] = []
+    with Pool("127.0.0.1", int(url.rpartition(":")[2])) as pool:
+        return pool.request("GET", "/status/200").status, seen
+
+
 def frees_its_body(send: Callable[[Any], object]) -> bool:
     """At once, because a few large bodies would fill the memory before the next collection."""
     gc.disable()

@@ -112,6 +112,7 @@ SAME_ONCE = {
     **{f"with_guard({place}, PLAIN + '/mirror')": "ConnectionError.*by the guard" for place in GUARDED},
     "with_guard(socket, 'getaddrinfo', PLAIN + '/mirror', httpx)": "ConnectError.*by the guard",
     "over_a_socket(PLAIN)": "200",
+    "with_own_connection(PLAIN)": "200.*127.0.0.1",
 }
 
 TUNED = ["it.set_ciphers('HIGH')", "setattr(it, 'minimum_version', ssl.TLSVersion.TLSv1_3)", "setattr(it, 'maximum_version', ssl.TLSVersion.TLSv1_2)"]

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from .. import _exchange, http
+from .._bindings import IN_COMPONENT
 from .._clock import sleep
 from .._errors import Error, InvalidError
 from .._exchange import Fault
@@ -57,6 +58,25 @@ def adapt(httpcore: Any) -> None:
         return httpcore.Response(response.status, headers=received, content=_Stream(httpcore, response), extensions={"http_version": b"HTTP/1.1"})
 
     httpcore.ConnectionPool.handle_request = handle_request
+    if not IN_COMPONENT:
+        _refuse_asynchronous_requests(httpcore)
+
+
+def _refuse_asynchronous_requests(httpcore: Any) -> None:
+    """The guard of sockets would refuse them too, but asyncio and anyio drop its reason."""
+    from . import socket_guard
+
+    by_socket = httpcore.AsyncConnectionPool.handle_async_request
+
+    @functools.wraps(by_socket)
+    async def handle_async_request(pool: Any, request: Any) -> Any:
+        # Another backend can be a mock, and a Unix socket is no network.
+        if socket_guard.allowed != "all" and type(pool._network_backend).__name__ == "AutoBackend" and not pool._uds:
+            error = socket_guard.refusal("an asynchronous client")
+            raise httpcore.ConnectError(str(error)) from error
+        return await by_socket(pool, request)
+
+    httpcore.AsyncConnectionPool.handle_async_request = handle_async_request
 
 
 def _obstacle_in_socket(httpcore: Any, pool: Any, request: Any) -> str | None:

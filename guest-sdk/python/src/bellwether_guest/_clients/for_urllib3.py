@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import io
+import ipaddress
 import os
 from collections.abc import Callable, Iterator
 from http import client
@@ -32,7 +33,8 @@ def adapt(urllib3: Any) -> None:
     def urlopen_with_replay(self: Any, method: str, url: str, body: Any = None, *more: Any, **options: Any) -> Any:
         # urllib3 rewinds a file by itself.
         is_read_once = not hasattr(body, "tell") and (hasattr(body, "read") or isinstance(body, Iterator))
-        if is_read_once and (IN_COMPONENT or routing.is_answered()) and issubclass(self.ConnectionCls, tuple(adapted)):
+        is_taken = routing.is_answered() or (IN_COMPONENT and (self.scheme == "https" or issubclass(self.ConnectionCls, _Connection)))
+        if is_read_once and is_taken and issubclass(self.ConnectionCls, tuple(adapted)):
             body = Replay(_exchange.chunks(body))
         return urlopen(self, method, url, body, *more, **options)
 
@@ -49,7 +51,8 @@ def _adapt_own_connections(urllib3: Any, adapted: dict[type, type]) -> None:
         if base is None or issubclass(own, _Connection):
             return own
         # Our class comes after the library's, so the host gets the request as the library has changed it.
-        return adapted[base] if own is base else type(own.__name__, (own, adapted[base]), {"__module__": own.__module__})
+        bases = (adapted[base],) if own is base else (own, adapted[base])
+        return type(own.__name__, (_OwnConnection, *bases), {"__module__": own.__module__})
 
     @functools.wraps(get_connection)
     def get_adapted_connection(self: Any, *more: Any, **options: Any) -> Any:
@@ -70,6 +73,18 @@ def _adapt_own_connections(urllib3: Any, adapted: dict[type, type]) -> None:
 _Base: Any = object
 
 
+class _OwnConnection(_Base):  # type: ignore[misc]
+    """Comes before a class that a library or the program has chosen. Such a class can do anything with its socket."""
+
+    def getresponse(self, *more: Any, **options: Any) -> Any:
+        try:
+            return super().getresponse(*more, **options)
+        finally:
+            # The pool would ask it whether the server has closed it.
+            if isinstance(self.sock, _Socket):
+                self.sock: Any = None
+
+
 class _Connection(_Base):  # type: ignore[misc]
     """The library's class writes the head of a request to a `_Socket`, and reads the response from it."""
 
@@ -79,7 +94,7 @@ class _Connection(_Base):  # type: ignore[misc]
     def connect(self) -> None:
         """The pool calls this ahead of a request for HTTPS, or through a tunnel."""
         if self._is_secure and routing.takes(is_secure=True, needs_socket=False):
-            self.sock, self.is_verified = _Socket(self.timeout), True
+            self.sock, self.is_verified = self._stand_in(), True
         else:
             super().connect()
 
@@ -99,7 +114,8 @@ class _Connection(_Base):  # type: ignore[misc]
         # A test passes by the proxies of its machine. The URL is whole if the connection leads to one.
         obstacle = routing.obstacle_in_head(method, given, authority, self.default_port) if url.startswith("/") else None
         obstacle = obstacle or self._obstacle_in_socket()
-        if not routing.takes(is_secure=self._is_secure, needs_socket=obstacle is not None or not url.startswith("/")):
+        needs_socket = obstacle is not None or not url.startswith("/") or isinstance(self, _OwnConnection)
+        if not routing.takes(is_secure=self._is_secure, needs_socket=needs_socket):
             write(method, url, body, headers)
             return
         if self._is_secure:
@@ -108,7 +124,7 @@ class _Connection(_Base):  # type: ignore[misc]
             raise self._urllib3.exceptions.UnrewindableBodyError("a part of the body is used up, so it cannot be sent again: give bytes or a file")
         if self.sock is not None:
             self.sock.close()
-        self.sock = _Socket(self.timeout)
+        self.sock = self._stand_in()
         # urllib3 would blame the proxy that a test passes by for each failure.
         self._has_connected_to_proxy = True
         is_streamed = not (body is None or isinstance(body, (bytes, str)))
@@ -119,6 +135,10 @@ class _Connection(_Base):  # type: ignore[misc]
         is_latin = self._urllib3.__version__.startswith("1.") and getattr(write, "__name__", "") != "request_chunked"
         content = _exchange.chunks(body) if is_streamed else body.encode("latin-1" if is_latin else "utf-8") if isinstance(body, str) else body or b""
         self.sock.send_request = functools.partial(self._send, method, whole_url, content)
+
+    def _stand_in(self) -> _Socket:
+        has_proxy = getattr(self, "proxy", None) or self._tunnel_host
+        return _Socket(self.timeout, None if has_proxy else (self.host, self.port))
 
     def _obstacle_in_socket(self) -> str | None:
         if (getattr(self, "proxy", None) or self._tunnel_host) and not routing.is_answered():
@@ -177,12 +197,16 @@ class _Connection(_Base):  # type: ignore[misc]
         if not isinstance(self.sock, _Socket):
             return super().getresponse(*more, **options)
         # A subclass can have set this attribute, and needs its value again for a socket.
-        own = self.response_class
+        own, sock = self.response_class, self.sock
         self.response_class: Any = _Response
         try:
-            return super().getresponse(*more, **options)
+            response = super().getresponse(*more, **options)
         finally:
             self.response_class = own
+        # A connection that is kept alive still has its socket here.
+        if isinstance(self, _OwnConnection):
+            self.sock = sock
+        return response
 
 
 class _Response(client.HTTPResponse):
@@ -197,9 +221,22 @@ class _Socket:
 
     send_request: Callable[..., http.StreamedResponse]
 
-    def __init__(self, timeout: object) -> None:
+    def __init__(self, timeout: object, target: tuple[str, int] | None) -> None:
         self._connect_timeout = self._read_timeout = timeout
+        self._target = target
         self._head = b""
+
+    def __getattr__(self, name: str) -> Any:
+        if name == "getpeername" and self._target and (peer := _peer(*self._target)):
+            return lambda: peer
+        remedy = "give the URL an IP address and no proxy, or leave that call out" if name == "getpeername" else "leave that call out"
+        raise AttributeError(f"the host or `answer_requests` takes this request, so its socket has no `{name}`: {remedy}")
+
+    def setsockopt(self, *_: object) -> None:
+        """The host owns the connection."""
+
+    def gettimeout(self) -> object:
+        return self._read_timeout if isinstance(self._read_timeout, (int, float)) else None
 
     def settimeout(self, timeout: object) -> None:
         self._read_timeout = timeout
@@ -258,6 +295,18 @@ class _Wire(io.RawIOBase):
             return data
         self._is_chunked = bool(data)
         return b"%x\r\n%b\r\n" % (len(data), data)
+
+
+def _peer(host: str, port: int) -> tuple[object, ...] | None:
+    """Programs check this address before they trust a server, so it is never a guess. Only the host knows the address of a name."""
+    try:
+        address = ipaddress.ip_address(host.strip("[]"))
+    except ValueError:
+        return None
+    # A connection to 0.0.0.0 ends at another address.
+    if (getattr(address, "ipv4_mapped", None) or address).is_unspecified or "%" in host:
+        return None
+    return (str(address), port) if address.version == 4 else (str(address), port, 0, 0)
 
 
 def _broken(error: Error) -> Exception:

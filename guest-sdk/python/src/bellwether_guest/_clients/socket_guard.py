@@ -36,6 +36,11 @@ def install() -> None:
         socket.socket.sendmsg = lambda sock, buffers, *more: send(sock, list(buffers), *more)  # type: ignore[method-assign]
 
 
+def refusal(what: str) -> PermissionError:
+    remedy = 'use requests, `httpx.Client` or `urlopen`, or give it `sockets="all"` to reach the network'
+    return PermissionError(errno.EACCES, f"`answer_requests` cannot answer {what}, and refuses it: {remedy}")
+
+
 def _is_request(sock: object, data: Any = b"", *_: object, **__: object) -> bool:
     """A Unix socket is no network. Tests control Docker through one."""
     is_local = hasattr(socket, "AF_UNIX") and getattr(sock, "family", None) == socket.AF_UNIX
@@ -47,9 +52,7 @@ def _guard(owner: object, names: Iterable[str], is_refused: Callable[..., bool])
         @functools.wraps(function)
         def call(*arguments: Any, **options: Any) -> Any:
             if allowed != "all" and is_refused(*arguments, **options):
-                what = "a socket" if allowed == "none" else "HTTP on a socket"
-                remedy = 'use requests, httpx or `urlopen`, or give it `sockets="all"` to reach the network'
-                raise PermissionError(errno.EACCES, f"`answer_requests` cannot answer {what}, and refuses it: {remedy}")
+                raise refusal("a socket" if allowed == "none" else "HTTP on a socket")
             return function(*arguments, **options)
 
         return call
