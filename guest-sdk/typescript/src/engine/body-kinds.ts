@@ -41,9 +41,9 @@ export function withFields(form: FormData, fields: Iterable<[string, FormDataEnt
   return form;
 }
 
-/** The arguments of `append` and `set` after the name. */
-export function knownField(value: unknown, file?: string | FileOptions | null): [value: unknown, filename?: string] {
-  const { filepath, filename = filepath, contentType } = isObject(file) ? file : { filename: file ?? undefined };
+/** The arguments of `append` and `set` after the name. They can be meant for the global class of Node.js, or for the package `form-data`. */
+export function knownField(value: unknown, file?: unknown): [value: unknown, filename?: string] {
+  const { filepath, filename = filepath, contentType } = optionsOf(value, file);
   if (value instanceof Blob) {
     if (contentType !== undefined) return [new Blob([value], { type: contentType }), filename ?? (value instanceof File ? value.name : "blob")];
     return filename === undefined ? [value] : [value, filename];
@@ -51,11 +51,30 @@ export function knownField(value: unknown, file?: string | FileOptions | null): 
   if (isForeignBlob(value) || (isObject(value) && (Symbol.asyncIterator in value || "pipe" in value))) {
     throw new TypeError("a field of a form is a stream, or a blob of a package: read its bytes, and give `new Blob([bytes])`");
   }
-  if (filename !== undefined && (typeof value === "string" || isBytes(value))) {
-    return [new Blob([value as BlobPart], { type: contentType ?? "" }), filename];
+  if (filename && (typeof value === "string" || isBytes(value))) return [new Blob([value as BlobPart], { type: contentType ?? "" }), filename];
+  // Only the global class sends a typed array as its digits, and it takes no options.
+  if ((isBuffer(value) || (isBytes(value) && isObject(file))) && !isText(value)) {
+    throw new TypeError("a field of a form has bytes that are no text: give a file name, or `new Blob([bytes])`");
   }
-  if (isBytes(value) && !isText(value)) throw new TypeError("a field of a form has bytes that are no text: give a file name, or `new Blob([bytes])`");
   return [value];
+}
+
+/** The option `contentType` among the same arguments. */
+export function typeOfField(value: unknown, file?: unknown): string | undefined {
+  return optionsOf(value, file).contentType;
+}
+
+function optionsOf(value: unknown, file: unknown): FileOptions {
+  // An object without a text of its own holds options.
+  const text = isObject(file) && !("toString" in file) ? undefined : String(file);
+  if (isObject(file) && (text === undefined || text === "[object Object]")) return file;
+  // The global class takes any value as the name of a blob. `form-data` takes only a string.
+  return typeof file === "string" || (value instanceof Blob && file !== undefined) ? { filename: text } : {};
+}
+
+/** A bundle can have several classes `Buffer`. `form-data` takes no other kind of bytes. */
+function isBuffer(value: unknown): boolean {
+  return ArrayBuffer.isView(value) && "readUInt8" in value;
 }
 
 /** Whether `String(bytes)` has these bytes, as with a `Buffer` of UTF-8. */

@@ -1,7 +1,8 @@
 // Making requests and responses, with their headers and forms.
 
 import { checkRedirect } from "../fetch-rules";
-import { isForeignBlob, isForm, knownBody, knownField, streamOfBlob, withFields } from "./body-kinds";
+import { isForeignBlob, isForm, knownBody, knownField, streamOfBlob, typeOfField, withFields } from "./body-kinds";
+import { encodeForm, forgetFieldTypes, hasTypedFields, setFieldType } from "./typed-fields";
 import { wrapConstructor, wrapMethod } from "./wrap";
 
 /** What the engine's `Request` forgets. */
@@ -29,9 +30,27 @@ export function repairMessages(): void {
     Object.defineProperty(redirect(URL.canParse(url) ? new URL(url).href : url, status), "url", { value: "" }),
   );
   repairHeaders();
-  wrapMethod(FormData.prototype, "set", setField);
+  repairForms();
+}
+
+function repairForms(): void {
+  // eslint-disable-next-line @typescript-eslint/unbound-method -- it is called with a form
+  const { delete: remove } = FormData.prototype;
+  wrapMethod(FormData.prototype, "set", (form, set, name: string, ...rest: unknown[]) => {
+    set(name, ...rest);
+    dropLaterFields(form, name, remove.bind(form));
+    forgetFieldTypes(form, name);
+  });
+  wrapMethod(FormData.prototype, "delete", (form, remove, ...given: [name: string]) => {
+    remove(...given);
+    forgetFieldTypes(form, ...given);
+  });
   for (const method of ["append", "set"] as const) {
-    wrapMethod(FormData.prototype, method, (_, add, name: string, ...field: Parameters<typeof knownField>) => add(name, ...knownField(...field)));
+    wrapMethod(FormData.prototype, method, (form, add, name: string, ...field: Parameters<typeof knownField>) => {
+      add(name, ...knownField(...field));
+      const type = typeOfField(...field);
+      if (type) setFieldType(form, name, type);
+    });
   }
 }
 
@@ -90,6 +109,7 @@ function withForm<M extends Request | Response>(
   headers: HeadersInit | undefined,
   make: (body: BodyInit) => M,
 ): M {
+  if (form instanceof FormData && hasTypedFields(form)) return withTypedFields(form, headers, make);
   const message = make(form instanceof FormData ? withFields(new FormData(), form) : String(form));
   if (new Headers(headers ?? {}).has("content-type")) return message;
   const quoted = (message.headers.get("content-type") ?? "").replace(/=(.*)/, '="$1"');
@@ -97,13 +117,20 @@ function withForm<M extends Request | Response>(
   return message;
 }
 
-/** The engine keeps the later fields of the name. */
-function setField(form: FormData, set: (...args: unknown[]) => unknown, name: string, ...rest: unknown[]): void {
-  set(name, ...rest);
+function withTypedFields<M extends Request | Response>(form: FormData, headers: HeadersInit | undefined, make: (body: BodyInit) => M): M {
+  // The engine chooses the boundary.
+  const type = new Response(new FormData()).headers.get("content-type") ?? "";
+  const message = make(encodeForm(form, type.split('"')[1] ?? ""));
+  if (!new Headers(headers ?? {}).has("content-type")) message.headers.set("content-type", type);
+  return message;
+}
+
+/** The engine's `set` keeps the later fields of the name. */
+function dropLaterFields(form: FormData, name: string, remove: (name: string) => void): void {
   if (form.getAll(name).length === 1) return;
   const fields = [...form];
   const first = fields.findIndex(([other]) => other === name);
-  for (const [other] of fields) form.delete(other);
+  for (const [other] of fields) remove(other);
   withFields(
     form,
     fields.filter(([other], at) => other !== name || at === first),

@@ -33,4 +33,18 @@ export const BODY_CALLS: Calls = {
       form[method]("a", Buffer.from("é") as unknown as string);
       return [...form];
     }),
+  "form has the text of bytes that are no Buffer": () =>
+    each([new Uint8Array([1, 2, 255]), new Float32Array([1.5]), new ArrayBuffer(2), new DataView(new ArrayBuffer(2))], (bytes) => {
+      const form = new FormData();
+      form.append("a", bytes as unknown as string);
+      return [...form];
+    }),
+  "form refuses a typed array with options": () =>
+    each([new Uint8Array([1])], (bytes) => new FormData().append("a", bytes as unknown as Blob, { contentType: "a/b" } as unknown as string)),
+  "form has the text of any file name": () =>
+    each([new String("n.txt"), null, 5, "", new URL("http://a/b"), ["n.txt"], { toString: () => "n.txt" }], (name) => {
+      const form = new FormData();
+      form.append("a", new Blob(["b"]), name as string);
+      return (form.get("a") as File).name;
+    }),
 };

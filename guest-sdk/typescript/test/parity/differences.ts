@@ -17,6 +17,23 @@ async function fieldOf(...given: unknown[]): Promise<unknown> {
   return field instanceof File ? [field.name, field.type, ...new Uint8Array(await field.arrayBuffer())] : field;
 }
 
+/** The parts of a form with typed fields, after `change`. */
+async function partsAfter(server: string, change: (form: FormData) => void): Promise<string[]> {
+  const form = new FormData();
+  const append = form.append.bind(form) as (...given: unknown[]) => void;
+  append("a", "1\n");
+  append("a", "2\n", { contentType: "a/B" });
+  append('b"', Buffer.from("é"), { contentType: "c/d" });
+  append("c", new Blob(["3"]), "c.txt");
+  change(form);
+  const request = new Request(`${server}/echo`, { method: "POST", body: form });
+  const boundary = /boundary="(.+)"/.exec(request.headers.get("content-type") ?? "")?.[1];
+  const parts = (await (await fetch(request)).text()).split(`--${boundary}`);
+  return parts.slice(1).map((part) => part.replace("\r\nContent-Disposition: form-data; ", "").replaceAll("\r\n", "|"));
+}
+
+const LAST_PARTS = ['name="b%22"|Content-Type: c/d||é|', 'name="c"; filename="c.txt"|Content-Type: application/octet-stream||3|'];
+
 /** Calls, each with its outcome in a component. Under Node.js, each has to have another. */
 export const DIFFERENCES: Record<string, [Call, unknown][]> = {
   "There is no `Intl`. `toLocaleString` and `localeCompare` ignore locales, and warn.": [
@@ -70,9 +87,16 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [async ({ server }) => (await fetch(`${server}/echo`, { integrity: "sha256-AAAA" })).status, 200],
     [() => fetch("data:,a"), "throws TypeError"],
   ],
-  "A field of a `FormData` with a file name can be bytes or a text. Without a name, a stream and bytes that are no text throw.": [
+  "A field of a `FormData` with a file name can be bytes or a text. Without a name, a stream and a `Buffer` that is no text throw.": [
     [() => fieldOf(Buffer.from([255, 10]), "a.png"), ["a.png", "application/octet-stream", 255, 10]],
     [() => fieldOf("\n", { filename: "a.csv", contentType: "text/csv" }), ["a.csv", "text/csv", 10]],
+    ...["", null, 0, {}].map((none): [Call, unknown] => [() => fieldOf("b", none), "b"]),
+    [({ server }) => partsAfter(server, () => undefined), ['name="a"||1||', 'name="a"|Content-Type: a/B||2\n|', ...LAST_PARTS, "--|"]],
+    [({ server }) => partsAfter(server, (form) => form.set("a", "4")), ['name="a"||4|', ...LAST_PARTS, "--|"]],
+    [
+      ({ server }) => partsAfter(server, (form) => [form.delete("a"), form.append("a", "4"), form.append("a", "5")]),
+      [...LAST_PARTS, 'name="a"||4|', 'name="a"||5|', "--|"],
+    ],
     [() => fieldOf(Buffer.from([255])), "throws TypeError"],
     [() => fieldOf(streamOf(utf8("a"))), "throws TypeError"],
   ],
