@@ -1,6 +1,6 @@
 //! Compares a stage with another build of it: each has to read what the other wrote, or they cannot share a `format`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bellwether::cbor::{DifferenceKind, canonical};
@@ -10,9 +10,10 @@ use bytes::Bytes;
 use ciborium::Value;
 use clap::Args;
 
-use super::field_use::FieldUse;
+use super::conversions::{names_a_number, undone};
+use super::field_use::{FieldUse, FixedTexts};
 use super::identity::KEYS;
-use super::inputs::{self, Origin};
+use super::inputs::{self, Inputs, Origin};
 use super::report::{Comparison, Report};
 use super::values::{encoded, generated, shown, to_compress, vectors};
 use crate::stage_settings::SettingOptions;
@@ -57,6 +58,7 @@ struct Reading {
     /// How many values the writer has refused.
     refused: usize,
     has_schema: bool,
+    fixed: FixedTexts,
     /// The first field that the reader has added.
     added: Option<String>,
     /// The first input that the reader got wrong, and its result.
@@ -66,11 +68,11 @@ struct Reading {
 }
 
 impl Reading {
-    async fn of(writer: &StageComponent, reader: &StageComponent, given: &[Value]) -> Self {
+    async fn of(writer: &StageComponent, reader: &StageComponent, given: &[Value], inputs: &Inputs) -> Self {
         let mut reading = Self::default();
         if let Some(writer) = writer.serializer() {
             match reader.serializer() {
-                Some(reader) => reading.values(writer.as_ref(), reader.as_ref(), given).await,
+                Some(reader) => reading.values(writer.as_ref(), reader.as_ref(), given, inputs).await,
                 None => reading.fail("any value", "it has no serializer"),
             }
         }
@@ -89,10 +91,10 @@ impl Reading {
         reading
     }
 
-    async fn values(&mut self, writer: &dyn Serializer, reader: &dyn Serializer, given: &[Value]) {
+    async fn values(&mut self, writer: &dyn Serializer, reader: &dyn Serializer, given: &[Value], inputs: &Inputs) {
         let own = given.iter().filter_map(|value| Some((Origin::Given, encoded(value)?)));
         let any = generated().filter_map(|value| encoded(&value)).chain(vectors().into_iter().map(|(_, cbor)| cbor));
-        let values = own.chain(inputs::from_given(writer, given).await).chain(any.map(|cbor| (Origin::Generated, cbor)));
+        let values = own.chain(inputs.to_compare()).chain(any.map(|cbor| (Origin::Generated, cbor)));
         let (before, mut fields, mut generated) = (self.tried, FieldUse::default(), [0_usize; 2]);
         for (origin, cbor) in values.collect::<Vec<_>>() {
             let stored = writer.serialize(cbor.clone()).await;
@@ -111,9 +113,14 @@ impl Reading {
                 Origin::Generated if expected != cbor => fields.add_defaults(&value(&cbor), &value(&expected)),
                 _ => {}
             }
+            if origin != Origin::Generated {
+                self.fixed.add(&value(&expected), origin == Origin::Given);
+            }
             let plain = |cbor: Bytes| canonical(&cbor).map_or(cbor, Bytes::from);
             let compare = |read: Bytes| {
                 let (expected, read) = (read != expected).then(|| (plain(expected), plain(read)))?;
+                // The writer has only passed the number on. A field that is a number by its type shows in the given and derived values.
+                let read = if origin == Origin::Found { undone(names_a_number, &expected, read) } else { read };
                 Some((origin.difference(&expected, &read)?, first_change(&value(&expected), &value(&read))))
             };
             match reader.deserialize(stored).await.map(compare) {
@@ -201,14 +208,28 @@ fn first_change(written: &Value, read: &Value) -> Option<String> {
     }
 }
 
+/// Says what a "yes" about a schema does not rest on.
+fn report_limits(readings: [&Reading; 2], report: &mut Report) {
+    let agreed: Vec<_> = readings.into_iter().filter(|reading| reading.has_schema && reading.is_right() == Some(true)).collect();
+    if !agreed.is_empty() {
+        let limit = "a variant of an enum that no --value has, if no change of a single byte leads to it";
+        report.remarks.push(("not tried", limit.to_owned()));
+    }
+    let fixed: BTreeSet<_> = agreed.iter().flat_map(|reading| reading.fixed.names()).collect();
+    if !fixed.is_empty() {
+        let names = fixed.into_iter().collect::<Vec<_>>().join(", ");
+        report.remarks.push(("not tried", format!("any other text in {names}: give each variant of an enum in some --value")));
+    }
+}
+
 pub(super) async fn compare(
-    new: &StageComponent,
-    old: &StageComponent,
+    (new, new_inputs): (&StageComponent, &Inputs),
+    (old, old_inputs): (&StageComponent, &Inputs),
     has_same_settings: bool,
     given: &[Value],
     report: &mut Report,
 ) {
-    let (forward, backward) = (Reading::of(old, new, given).await, Reading::of(new, old, given).await);
+    let (forward, backward) = (Reading::of(old, new, given, old_inputs).await, Reading::of(new, old, given, new_inputs).await);
     let (new_reads_old, old_reads_new) = (forward.is_right(), backward.is_right());
     let is_readable = new_reads_old == Some(true) && old_reads_new == Some(true);
     let may_share_format = is_readable && has_same_settings;
@@ -218,10 +239,8 @@ pub(super) async fn compare(
         ("old reads new", backward.summary()),
         ("may share a format", if may_share_format { "yes" } else { "no" }.to_owned()),
     ]);
-    if is_readable && (forward.has_schema || backward.has_schema) {
-        let limit = "a variant of an enum that no --value has, if no change of a single byte leads to it";
-        report.remarks.push(("not tried", limit.to_owned()));
-    }
+    report_limits([&forward, &backward], report);
+    old_inputs.report_end(report);
     let is_faulty = forward.fault.is_some() || backward.fault.is_some();
     for (reading, what) in
         [(forward, "cannot read what the old build wrote"), (backward, "writes what the old build cannot read")]

@@ -1,5 +1,7 @@
 //! Values that differ from one of the author's in one place. A schema refuses nearly all generated values, but accepts many of these.
 
+use std::collections::BTreeSet;
+
 use ciborium::Value;
 
 use super::values::{encoded, integer};
@@ -12,7 +14,7 @@ const MOST_BYTES: usize = 1 << 20;
 const LONG: usize = 300;
 
 /// The way from a value to one of its parts: the positions in maps and lists.
-type Path = Vec<usize>;
+pub(super) type Path = Vec<usize>;
 
 pub(super) struct Derived {
     pub(super) value: Value,
@@ -53,6 +55,31 @@ pub(super) fn with_extra_field(value: &Value) -> Vec<Value> {
     parts(value).into_iter().filter_map(extended).take(MAPS).collect()
 }
 
+/// Copies of a value, each with a small change within a field whose name is not `known`.
+pub(super) fn within_new_fields(value: &Value, known: &BTreeSet<String>) -> Vec<Value> {
+    const CHANGES: usize = 16;
+    let parts = parts(value);
+    let mut new_fields: Vec<Path> = Vec::new();
+    for (path, part) in &parts {
+        let names = part.as_map().into_iter().flatten().map(|(name, _)| name.as_text()).enumerate();
+        let new = names.filter(|(_, name)| name.is_some_and(|name| !known.contains(name)));
+        new_fields.extend(new.map(|(at, _)| [&path[..], &[at]].concat()));
+    }
+    let changed = |(path, part): &(Path, &Value)| {
+        let other = match part {
+            Value::Bool(truth) => Value::Bool(!truth),
+            Value::Integer(number) => integer(i128::from(*number) ^ 1),
+            Value::Float(number) => Value::Float(number + 1.0),
+            Value::Text(text) => Value::Text(format!("{text}a")),
+            Value::Bytes(bytes) => Value::Bytes([&[1], bytes.get(1..).unwrap_or_default()].concat()),
+            _ => return None,
+        };
+        replaced(value, path, Some(other))
+    };
+    let within = parts.iter().filter(|(path, _)| new_fields.iter().any(|field| path.starts_with(field)));
+    within.filter_map(changed).take(CHANGES).collect()
+}
+
 pub(super) fn extra_field() -> (Value, Value) {
     ("field_unknown_to_the_schema".into(), "text".into())
 }
@@ -63,7 +90,7 @@ pub(super) fn is_empty(value: &Value) -> bool {
 }
 
 /// The value and its parts, the outer ones first. The first item of a list stands for the list, and so does its first container.
-fn parts(value: &Value) -> Vec<(Path, &Value)> {
+pub(super) fn parts(value: &Value) -> Vec<(Path, &Value)> {
     let (mut parts, mut next) = (vec![(Path::new(), value)], 0);
     while let Some((path, part)) = parts.get(next).cloned() {
         let below = |at: usize| [&path[..], &[at]].concat();
@@ -108,7 +135,7 @@ fn changes_of(part: &Value) -> Vec<Option<Value>> {
 }
 
 /// `None` if the whole value would be removed.
-fn replaced(value: &Value, path: &[usize], new: Option<Value>) -> Option<Value> {
+pub(super) fn replaced(value: &Value, path: &[usize], new: Option<Value>) -> Option<Value> {
     let Some((&last, outer)) = path.split_last() else { return new };
     let mut copy = value.clone();
     let container = outer.iter().try_fold(&mut copy, |part, &at| match part {

@@ -37,3 +37,27 @@ impl FieldUse {
         (!names.is_empty()).then(|| names.join(", "))
     }
 }
+
+/// The fields that had the same text in every value. A schema accepts other texts, so these are enums whose variants were not found.
+#[derive(Default)]
+pub(super) struct FixedTexts(BTreeMap<String, Option<String>>);
+
+impl FixedTexts {
+    /// Only a given value adds fields, because changed bytes make up the keys of maps.
+    pub(super) fn add(&mut self, value: &Value, is_given: bool) {
+        value.as_array().into_iter().flatten().for_each(|item| self.add(item, is_given));
+        for (name, field) in value.as_map().into_iter().flatten().filter(|(_, field)| !field.is_null()) {
+            self.add(field, is_given);
+            let Some(name) = name.as_text() else { continue };
+            match self.0.get_mut(name) {
+                Some(text) => _ = text.take_if(|text| field.as_text() != Some(text.as_str())),
+                None if is_given => _ = self.0.insert(name.to_owned(), field.as_text().map(str::to_owned)),
+                None => {}
+            }
+        }
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = String> {
+        self.0.iter().filter(|(_, text)| text.is_some()).map(|(name, _)| format!("`{name}`"))
+    }
+}

@@ -19,8 +19,10 @@ use crate::world::WorldOptions;
 pub(crate) use self::stage::{StageInput, load as load_stage};
 
 mod against;
+mod budget;
 mod cached_values;
 mod compressor;
+mod conversions;
 mod derived;
 mod field_use;
 mod guest;

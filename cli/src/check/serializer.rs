@@ -9,8 +9,9 @@ use bytes::Bytes;
 use ciborium::Value;
 use clap::Args;
 
+use super::conversions::{names_a_number, rounds, rounds_or_overflows, undone};
 use super::derived::with_extra_field;
-use super::inputs::{self, Origin};
+use super::inputs::{Inputs, Origin};
 use super::report::Report;
 use super::values::{encoded, generated, shown, smaller, type_of, vectors};
 use crate::value::{diagnostic, from_cbor};
@@ -79,11 +80,11 @@ const DROPS: &str = "A serializer has to refuse a value with a field that it can
                      the serializer drops such fields on purpose, give --may-drop.";
 
 /// `given` are values that it must not refuse.
-pub(super) async fn check(stage: &dyn Serializer, given: &[Value], schema: Schema, report: &mut Report) {
+pub(super) async fn check(stage: &dyn Serializer, given: &[Value], inputs: &Inputs, schema: Schema, report: &mut Report) {
     for value in given {
         check_given(stage, value, schema, report).await;
     }
-    check_derived(stage, given, schema, report).await;
+    check_derived(stage, given, inputs, schema, report).await;
     let (mut seen, mut accepted) = (BTreeSet::new(), 0);
     for value in generated() {
         let fault = counted(fault(stage, &value).await, report);
@@ -129,7 +130,7 @@ async fn check_given(stage: &dyn Serializer, value: &Value, schema: Schema, repo
 }
 
 /// A serializer can refuse each of these values, and add defaults. What it accepts has to come back whole.
-async fn check_derived(stage: &dyn Serializer, given: &[Value], schema: Schema, report: &mut Report) {
+async fn check_derived(stage: &dyn Serializer, given: &[Value], inputs: &Inputs, schema: Schema, report: &mut Report) {
     // A fault of a given value would show in each of its copies.
     let mut sound = Vec::new();
     for value in given {
@@ -137,9 +138,25 @@ async fn check_derived(stage: &dyn Serializer, given: &[Value], schema: Schema, 
             sound.push(value.clone());
         }
     }
-    let mut seen = BTreeSet::new();
-    for (origin, cbor) in inputs::from_given(stage, &sound).await {
-        let Some(fault) = counted(fault_of(stage, cbor.clone(), origin).await, report) else { continue };
+    let of_sound = if sound.len() < given.len() { Some(Inputs::of(stage, &sound).await) } else { None };
+    let inputs = of_sound.as_ref().unwrap_or(inputs);
+    inputs.report_end(report);
+    let (mut seen, mut rounded) = (BTreeSet::new(), BTreeSet::<String>::new());
+    // A serializer that may drop fields converts without looking, as `cbor::decode` does. Others refuse a number that is too large.
+    let rounding = if schema.may_drop { rounds_or_overflows } else { rounds };
+    for (origin, cbor) in inputs.to_keep() {
+        let fault = match read_back(stage, cbor.clone()).await {
+            Ok(read) if origin.difference(&cbor, &read).is_none() => None,
+            Ok(read) => {
+                let read = undone(names_a_number, &cbor, read);
+                let first = origin.difference(&cbor, &read);
+                let fault = change(&cbor, &undone(rounding, &cbor, read), origin);
+                rounded.extend(first.filter(|_| fault.is_none()).map(|found| found.path));
+                fault
+            }
+            Err(fault) => Some(fault),
+        };
+        let Some(fault) = counted(fault, report) else { continue };
         let is_allowed = match fault.kind {
             FaultKind::Refuses => true,
             LOSES => schema.may_drop && origin == Origin::Derived { is_emptied: true },
@@ -149,6 +166,11 @@ async fn check_derived(stage: &dyn Serializer, given: &[Value], schema: Schema, 
         if !is_allowed && seen.insert(fault.result.split(':').next().map(str::to_owned)) {
             fault.report(shown(&cbor), report);
         }
+    }
+    if !rounded.is_empty() {
+        let name = |path: &String| if path.is_empty() { "the value".to_owned() } else { format!("`{path}`") };
+        let names: Vec<_> = rounded.iter().map(name).collect();
+        report.remarks.push(("warning", format!("it rounds {} to a float of 32 bits", names.join(", "))));
     }
 }
 
@@ -164,7 +186,7 @@ async fn check_vectors(stage: &dyn Serializer, schema: Schema, report: &mut Repo
     for (name, alone) in vectors() {
         let in_field = from_cbor(&alone).is_ok().then(|| [b"\xa1\x61a", &alone[..]].concat().into());
         for cbor in std::iter::once(alone).chain(in_field) {
-            if let Some(fault) = counted(fault_of(stage, cbor.clone(), Origin::Generated).await, report)
+            if let Some(fault) = counted(fault_of(stage, cbor.clone()).await, report)
                 && fault.kind != FaultKind::Refuses
                 && !schema.allows(fault.kind)
                 && seen.insert((fault.kind, special_items(&cbor).next()))
@@ -176,23 +198,30 @@ async fn check_vectors(stage: &dyn Serializer, schema: Schema, report: &mut Repo
 }
 
 async fn fault(stage: &dyn Serializer, value: &Value) -> Option<Fault> {
-    fault_of(stage, encoded(value)?, Origin::Generated).await
+    fault_of(stage, encoded(value)?).await
 }
 
-async fn fault_of(stage: &dyn Serializer, cbor: Bytes, origin: Origin) -> Option<Fault> {
-    let fault = |kind, why: &StageFault| Some(Fault { kind, result: why.to_string() });
-    let bytes = match stage.serialize(cbor.clone()).await {
+async fn fault_of(stage: &dyn Serializer, cbor: Bytes) -> Option<Fault> {
+    read_back(stage, cbor.clone()).await.map_or_else(Some, |read| change(&cbor, &read, Origin::Generated))
+}
+
+async fn read_back(stage: &dyn Serializer, cbor: Bytes) -> Result<Bytes, Fault> {
+    let fault = |kind, why: &StageFault| Err(Fault { kind, result: why.to_string() });
+    let bytes = match stage.serialize(cbor).await {
         Ok(bytes) => bytes,
         Err(why @ StageFault::Refused(_)) => return fault(FaultKind::Refuses, &why),
         Err(why) => return fault(FaultKind::FailsToWrite, &why),
     };
-    let read = match stage.deserialize(bytes).await.map(|read| canonical(&read)) {
-        Ok(Ok(read)) => read,
-        Ok(Err(why)) => return Some(Fault { kind: FaultKind::ReturnsNoCbor, result: why.to_string() }),
-        Err(why) => return fault(FaultKind::FailsToRead, &why),
-    };
-    let found = origin.difference(&cbor, &read)?;
-    let read = from_cbor(&read).map_or_else(|why| why, |read| diagnostic(&read));
+    match stage.deserialize(bytes).await.map(|read| canonical(&read)) {
+        Ok(Ok(read)) => Ok(read.into()),
+        Ok(Err(why)) => Err(Fault { kind: FaultKind::ReturnsNoCbor, result: why.to_string() }),
+        Err(why) => fault(FaultKind::FailsToRead, &why),
+    }
+}
+
+fn change(written: &[u8], read: &[u8], origin: Origin) -> Option<Fault> {
+    let found = origin.difference(written, read)?;
+    let read = from_cbor(read).map_or_else(|why| why, |read| diagnostic(&read));
     // The path comes first, because the report cuts a long value off.
     let result = if found.path.is_empty() { read } else { format!("{found}: {read}") };
     Some(Fault { kind: FaultKind::Differs(found.kind), result })

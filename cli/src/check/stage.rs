@@ -8,6 +8,7 @@ use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptio
 use ciborium::Value;
 use clap::Args;
 
+use super::inputs::Inputs;
 use super::report::Report;
 use super::{Options, against, compressor, identity, serializer};
 use crate::failure::Failure;
@@ -50,12 +51,14 @@ pub(super) async fn check(
     let own = options.input.settings_of(&options.file)?;
     let (component, fresh, load) = load(settings, &options.file, fetched, own.clone(), limits.clone()).await?;
     report.load = Some(load);
+    let inputs = inputs_of(&component, &given).await;
     if let Some(file) = &options.old.file {
         let (old, old_settings) = load_old(settings, options, file, &own, limits).await?;
-        against::compare(&component, &old, own.has_same_bytes(&old_settings), &given, report).await;
+        let old_inputs = inputs_of(&old, &given).await;
+        against::compare((&component, &inputs), (&old, &old_inputs), own.has_same_bytes(&old_settings), &given, report).await;
     }
     if let Some(stage) = component.serializer() {
-        serializer::check(stage.as_ref(), &given, options.schema, report).await;
+        serializer::check(stage.as_ref(), &given, &inputs, options.schema, report).await;
     }
     if let Some(stage) = component.compressor() {
         compressor::check(stage.as_ref(), report).await;
@@ -72,6 +75,13 @@ pub(super) async fn check(
     }
     report.memory = Some(component.memory());
     Ok(())
+}
+
+async fn inputs_of(component: &StageComponent, given: &[Value]) -> Inputs {
+    match component.serializer() {
+        Some(stage) => Inputs::of(stage.as_ref(), given).await,
+        None => Inputs::default(),
+    }
 }
 
 /// Loads the build of `--against`, and returns it with its settings.

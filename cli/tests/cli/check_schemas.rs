@@ -49,6 +49,8 @@ fn check_finds_where_two_builds_of_a_schema_disagree() {
         ("moved-variant-with-data", "", ORDER, "`.payment.Voucher` is lost"),
         ("moved-inner-variant", "", ORDER, r#""Blue" is read as "Green""#),
         ("swapped-fields", "", ORDER, "`.count` is changed: 0 is read as 1"),
+        ("moved-variant", "panics", ORDER, r#""Shipped" is read as "Refunded""#),
+        ("swapped-in-a-variant", "transfer", ORDER, "`.payment.Bank."),
         ("narrower-number", "", ORDER, "varint"),
         ("prost-renumbered", "prost", PARCEL, r#""SHIPPED" is read as "LOST""#),
     ] {
@@ -83,6 +85,20 @@ fn check_reports_nothing_for_correct_builds_and_says_what_it_has_tried() {
     assert!(report["accepted"].as_u64() > Some(100) && report["refused"].as_u64() > Some(1_000), "{report}");
     let basis = report["remarks"][0]["text"].as_str().unwrap();
     assert!(["yes", "1 given", "derived", "found by changing bytes"].iter().all(|part| basis.contains(part)), "{report}");
+}
+
+#[test]
+fn check_warns_of_a_float_that_is_rounded() {
+    let report = report("short-float", &[r#"--value={"kilos": 1.5}"#, "--may-drop"]);
+    assert!(report["good"] == true && report["remarks"].to_string().contains("it rounds `.kilos`"), "{report}");
+}
+
+#[test]
+fn check_names_an_enum_whose_variants_it_has_not_found() {
+    let report = against("deflate-names", "deflate-names", ORDER);
+    assert!(report["good"] == true && report.to_string().contains("any other text in `payment`, `status`"), "{report}");
+    let report = against("deflate", "deflate", ORDER);
+    assert!(report["good"] == true && !report.to_string().contains("any other text"), "{report}");
 }
 
 #[test]

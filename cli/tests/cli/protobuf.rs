@@ -168,3 +168,67 @@ fn protobuf_passes_check_and_is_measured_with_a_value() {
     assert!(checked.status == 1 && checked.stdout.contains("the field `id` is a text"), "{checked:?}");
     assert!(with(&["check", "--setting=message=Order"]).failed(126).contains("shop.Order"));
 }
+
+/// Checks the stage with a schema of the message `Order`, and returns the report.
+fn checked(schema: &str, old: Option<&str>, value: &str) -> serde_json::Value {
+    let stage = component("stage-protobuf").display().to_string();
+    let mut args = ["check", &stage, "--deadline=2m", "--json", "--may-refuse", "--setting=message=shop.Order", "--value", value]
+        .map(str::to_owned)
+        .to_vec();
+    args.extend(old.map(|_| format!("--against={stage}")));
+    let mut folders = Vec::new();
+    for (option, schema) in [("--setting-file", schema)].into_iter().chain(old.map(|old| ("--against-setting-file", old))) {
+        let folder = compiled(&format!(r#"syntax = "proto3"; package shop; {schema}"#));
+        args.push(format!("{option}=descriptor_set={}", folder.path().join("shop.pb").display()));
+        folders.push(folder);
+    }
+    let ended = run(&args.iter().map(String::as_str).collect::<Vec<_>>());
+    serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"))
+}
+
+fn with_states(states: &str) -> String {
+    format!("enum State {{ OPEN = 0; PAID = 1; {states} }} message Order {{ uint64 id = 1; State state = 2; }}")
+}
+
+#[test]
+fn check_allows_the_conversions_of_protobuf() {
+    let oneof = "message Order { uint64 id = 1; oneof pay { string card = 4; bool cash = 5; } }";
+    for (schema, value, is_rounded) in [
+        (oneof, r#"{"id": 7, "pay": "card", "card": "x", "cash": null}"#, false),
+        ("message Order { uint64 id = 1; float price = 2; }", r#"{"id": 1, "price": 1.5}"#, true),
+        (with_states("").as_str(), r#"{"id": 1, "state": 7}"#, false),
+    ] {
+        let report = checked(schema, None, value);
+        assert_eq!(report["good"], true, "{value}: {report}");
+        assert_eq!(report["remarks"].to_string().contains("it rounds `.price`"), is_rounded, "{value}: {report}");
+    }
+}
+
+#[test]
+fn check_finds_a_renumbered_enum_of_protobuf_from_its_default() {
+    let (old, new) = (with_states("SHIPPED = 2;"), with_states("REFUNDED = 2; SHIPPED = 3;"));
+    let report = checked(&new, Some(&old), r#"{"id": 7, "state": "OPEN"}"#);
+    assert_eq!(report["against"]["new_reads_old"], false, "{report}");
+    assert!(report["problems"][0]["result"].as_str().unwrap().contains(r#""SHIPPED" is read as "REFUNDED""#), "{report}");
+}
+
+#[test]
+fn check_lets_an_enum_of_protobuf_name_a_further_number() {
+    let new = with_states("REFUNDED = 2;");
+    let report = checked(&new, Some(&with_states("")), r#"{"id": 7, "state": "PAID"}"#);
+    assert!(report["against"]["new_reads_old"] == true && report["against"]["old_reads_new"] == false, "{report}");
+    // A number that becomes an enum is another type to its readers.
+    let report = checked(&new, Some("message Order { uint64 id = 1; int32 state = 2; }"), r#"{"id": 7, "state": 9}"#);
+    assert_eq!(report["against"]["new_reads_old"], false, "{report}");
+}
+
+#[test]
+fn check_says_that_its_search_was_cut_short() {
+    for (count, is_cut_short) in [(0, false), (300, true)] {
+        let fields: Vec<_> = (1..=count).map(|number| format!("bool f{number} = {number};")).collect();
+        let value: serde_json::Map<_, _> = (1..=count).map(|number| (format!("f{number}"), json!(true))).collect();
+        let report = checked(&format!("message Order {{ {} }}", fields.concat()), None, &json!(value).to_string());
+        assert_eq!(report["good"], true, "{report}");
+        assert_eq!(report["remarks"].to_string().contains("was cut short"), is_cut_short, "{report}");
+    }
+}

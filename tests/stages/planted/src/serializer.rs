@@ -56,6 +56,23 @@ enum MovedPayment {
 }
 
 #[derive(Serialize, Deserialize)]
+enum Transfer {
+    Cash,
+    Bank { from: u32, to: u32 },
+}
+
+#[derive(Serialize, Deserialize)]
+enum SwappedTransfer {
+    Cash,
+    Bank { to: u32, from: u32 },
+}
+
+#[derive(Serialize, Deserialize)]
+struct Weight {
+    kilos: f32,
+}
+
+#[derive(Serialize, Deserialize)]
 enum Brand {
     Red,
     Blue,
@@ -75,6 +92,10 @@ impl Serializer for Planted {
             "moved-variant-with-data" => write(&cbor::decode_strict::<Order<Status, MovedPayment>>(&value)?),
             "moved-inner-variant" => write(&cbor::decode_strict::<Order<Status, Payment<MovedBrand>>>(&value)?),
             "narrower-number" => write(&cbor::decode_strict::<Order<Status, Payment, u32>>(&value)?),
+            "transfer" => write(&cbor::decode_strict::<Order<Status, Transfer>>(&value)?),
+            "swapped-in-a-variant" => write(&cbor::decode_strict::<Order<Status, SwappedTransfer>>(&value)?),
+            "short-float" => write(&cbor::decode::<Weight>(&value).map_err(|why| why.to_string())?),
+            "deflate-names" => cbor::decode_strict::<Order>(&value).map(|_| value),
             "deflate-any-map" => matches!(value[..], [0xa0..=0xbf, ..]).then_some(value).ok_or("it is no map".to_owned()),
             "prost" | "prost-renumbered" => Ok(Parcel::of(cbor::decode_strict(&value)?)?.encode_to_vec()),
             fault => write(&damaged(cbor::decode_strict(&value)?, fault)),
@@ -87,6 +108,11 @@ impl Serializer for Planted {
             "moved-variant-with-data" => read::<Order<Status, MovedPayment>>(&bytes, |_| ()),
             "moved-inner-variant" => read::<Order<Status, Payment<MovedBrand>>>(&bytes, |_| ()),
             "narrower-number" => read::<Order<Status, Payment, u32>>(&bytes, |_| ()),
+            "transfer" => read::<Order<Status, Transfer>>(&bytes, |_| ()),
+            "swapped-in-a-variant" => read::<Order<Status, SwappedTransfer>>(&bytes, |_| ()),
+            "short-float" => read::<Weight>(&bytes, |_| ()),
+            "deflate-names" => cbor::decode_strict::<Order>(&bytes).map(|_| bytes),
+            "panics" => read::<Order>(&bytes, |_| ()).or_else(|_| std::process::abort()),
             "deflate-any-map" => Ok(bytes),
             "prost" | "prost-renumbered" => Parcel::decode(&*bytes).map_err(|why| why.to_string())?.to_cbor(),
             "swapped-fields" | "swapped-in-a-read" => read(&bytes, |it: &mut Order| std::mem::swap(&mut it.count, &mut it.stock)),
