@@ -13,7 +13,7 @@ use crate::{components, system_packages, templates, toolchain};
 
 /// The library is measured as a user's service builds it, and the program as `cargo install` does. See the workspace's `Cargo.toml`.
 const LIBRARY_PROFILE: &str = "service";
-const PROGRAM_PROFILE: &str = "release";
+pub(super) const PROGRAM_PROFILE: &str = "release";
 
 const EXTISM_MANIFEST: &str = "tests/bench/peers/extism/Cargo.toml";
 
@@ -108,7 +108,7 @@ fn extism(steps: &Steps) -> Result<PathBuf> {
 }
 
 /// The README's plugin for Extism. It is a core module without WASI, which spares each instance the linking of that.
-fn extism_plugin(steps: &Steps) -> Result<PathBuf> {
+pub(super) fn extism_plugin(steps: &Steps) -> Result<PathBuf> {
     const WASM: &str = "wasm32-unknown-unknown";
     let target = steps.target().join("peers").join("extism");
     toolchain::ensure_target(steps, WASM)?;

@@ -10,6 +10,7 @@ mod figure;
 mod guests;
 mod readme;
 mod selection;
+mod sidecar;
 mod verdict;
 
 use std::path::PathBuf;
@@ -29,6 +30,7 @@ const RECORD: &str = "BELLWETHER_BENCH_RECORD";
 /// Builds optimised first, and prints each figure beside its raw reference of the same run. Machines are noisy: compare the ratios,
 /// and not the absolute values of two runs. Times fail a run only with --against. Open goals never do.
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "flags of the command line")]
 pub(crate) struct Options {
     /// The groups to measure, instead of the README's cases.
     what: Vec<What>,
@@ -38,6 +40,9 @@ pub(crate) struct Options {
     /// Measures all figures of the README and its chart, with one build: the default cases, the peers, and the groups sdk and extism.
     #[arg(long, conflicts_with_all = ["what", "cases", "all"])]
     readme: bool,
+    /// Measures only calls of a plugin through `serve`, against an axum service and Extism's Python SDK. --all does not have these.
+    #[arg(long, conflicts_with_all = ["what", "cases", "all", "readme", "against"])]
+    sidecar: bool,
     /// Prints the figures of this case only, or of all that begin so if it ends in `*`. Can be repeated.
     #[arg(long = "case", value_name = "NAME")]
     cases: Vec<String>,
@@ -91,6 +96,9 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     if let Some(record) = &options.chart {
         let figures = figure::parse(&steps.shell().read_file(std::path::absolute(record)?)?)?;
         return Ok(steps.shell().write_file(chart::FILE, chart::draw(&figures)?)?);
+    }
+    if options.sidecar {
+        return sidecar::run(steps, options);
     }
     let result = match &options.against {
         Some(commit) => against::run(steps, options, commit),

@@ -1,0 +1,43 @@
+//! Builds and runs the benchmark of plugins that `serve` offers. `tests/bench/sidecar/measure.py` has its method.
+
+use anyhow::Result;
+use xshell::cmd;
+
+use super::Options;
+use super::build::{PROGRAM_PROFILE, extism_plugin};
+use crate::python_tools::PythonTools;
+use crate::steps::Steps;
+use crate::{components, system_packages};
+
+const SCRIPT: &str = "tests/bench/sidecar/measure.py";
+
+/// The measured versions. `extism-sys` is Extism's core.
+const PEERS: [&str; 4] = ["extism==1.1.1", "extism-sys==1.41.0", "hiredis==3.5.0", "redis==8.1.0"];
+
+pub(super) fn run(steps: &Steps, options: &Options) -> Result<()> {
+    system_packages::ensure_for_stores(steps)?;
+    let python = steps.step("installing Extism and redis-py, and checking the script", || {
+        let tools = PythonTools::install(steps, &steps.target().join("peers").join("sidecar"), &PEERS)?;
+        tools.lint(steps, SCRIPT)?;
+        Ok(tools.program("python"))
+    })?;
+    let shell = steps.shell();
+    // In one build, both servers have the same code of the library.
+    let build = cmd!(shell, "cargo build --profile {PROGRAM_PROFILE} --package bellwether-cli --package bench-sidecar");
+    steps.step("building the servers (the first time this compiles wasmtime, optimised)", || Ok(build.run()?))?;
+    let (programs, plugins) =
+        (steps.target().join(PROGRAM_PROFILE), components::build(steps, &["example-tickets", "test-json"])?);
+    let files = [
+        ("--bellwether", programs.join("bellwether")),
+        ("--axum", programs.join("bench-sidecar")),
+        ("--tickets", plugins.of("example-tickets")),
+        ("--echo", plugins.of("test-json")),
+        ("--extism-tickets", extism_plugin(steps)?),
+    ];
+    let command = files
+        .into_iter()
+        .fold(cmd!(shell, "{python} {SCRIPT}"), |command, (option, file)| command.arg(option).arg(file))
+        .args(options.rounds.map(|rounds| format!("--rounds={rounds}")))
+        .args(options.json.then_some("--json"));
+    steps.step("measuring", || Ok(command.run()?))
+}
