@@ -32,6 +32,7 @@ mod release_check;
 mod report;
 mod sdks;
 mod servers;
+mod sidecar;
 mod soak;
 mod stages;
 mod steps;

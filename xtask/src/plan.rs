@@ -44,6 +44,8 @@ pub(crate) enum Check {
     TypescriptPackages,
     /// The connector example in each language, with two processes on a cluster.
     Connector,
+    /// Plugins over HTTP: generated clients with two processes on a cluster, Schemathesis, and the plugin of each template.
+    Sidecar,
     /// All single faults of the search, and more pairs.
     FullSearch,
     /// The scheduler's simulation with further seeds, against round robin.
@@ -120,6 +122,8 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["guest-sdk/python/", "cli/templates/python/"], &[PythonComponents, ThreeLanguages, PackedPackages]),
         (&["guest-sdk/typescript/", "cli/templates/typescript/"], &[TypescriptComponents, ThreeLanguages, PackedPackages]),
         (&["examples/connector/", "guest-sdk/", "cli/templates/", "cli/src/new/", "host/src/runtime/http/"], &[Connector]),
+        (&["examples/sidecar/", "tests/sidecar/", "examples/plugins/tickets/", "tests/guests/json/", "tests/src/"], &[Sidecar]),
+        (&["host/src/runtime/", "host/src/config/", "cli/src/", "cli/templates/", "guest-sdk/"], &[Sidecar]),
         (&["cli/templates/c/"], &[CComponents]),
         (&["tests/requests/", "guest-sdk/", "host/src/runtime/http/"], &[Requests]),
         (&["tests/packages/python/", "guest-sdk/python/", "cli/templates/python/", "host/src/runtime/http/"], &[PythonPackages]),

@@ -12,7 +12,7 @@ use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
     background, chaos, compatibility, components, conda, connector, dependencies, deploy, docs, languages, package, servers,
-    soak, system_packages, systems, test_programs, toolchain,
+    sidecar, soak, system_packages, systems, test_programs, toolchain,
 };
 
 /// Runs the checks that `lint` and `test` leave out: all of them, unless an argument chooses some.
@@ -127,6 +127,7 @@ fn work_of(check: Check) -> Work {
         Check::Search => Work::Alone(|steps| chaos::check_search(steps, "the short search", &["--short", "--pairs", "2"])),
         Check::FullSearch => Work::Alone(|steps| chaos::check_search(steps, "the full search", &[])),
         Check::Connector => Work::Alone(|steps| connector::run(steps, &connector::Options::default())),
+        Check::Sidecar => Work::Alone(sidecar::check),
         Check::Aarch64 => Work::Alone(systems::aarch64::check),
         Check::Soak => Work::Alone(soak::check),
         Check::PackedPackages => Work::Alone(package::check),

@@ -66,6 +66,8 @@ pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
             "../../tests/languages",
             "../../tests/packages",
             "../../tests/requests",
+            "../../tests/sidecar",
+            "../../examples/sidecar",
             "../../tests/tests/all/cache_encryption",
         ];
         cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
