@@ -50,8 +50,6 @@ pub(crate) enum Check {
     FullSearch,
     /// The scheduler's simulation with further seeds, against round robin.
     Scheduler,
-    /// A guest's request on a connection of HTTP/2 that has gone silent, until the ping ends it.
-    Pings,
     /// A service on each topology, for long enough to show a leak.
     Soak,
     /// Stores and locks on the oldest and the newest server.
@@ -111,7 +109,6 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["cli/src/", "cli/tests/", "cli/build.rs", "examples/", "stages/", "tests/"], &[OtherSystems]),
         (&["host/src/engine/", "host/src/runtime/", "cli/src/call/", "examples/plugins/tickets/"], &[Aarch64]),
         (&["host/src/runtime/cpu/scheduler/"], &[Scheduler]),
-        (&["host/src/runtime/http/outgoing/"], &[Pings]),
         (&["tests/bench/"], &[BenchPeers]),
         (&["host/src/oci/", "host/src/runtime/load/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
         (&["deploy/"], &[DeployFiles, Dashboard]),

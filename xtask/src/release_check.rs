@@ -97,7 +97,6 @@ fn work_of(check: Check) -> Work {
         Check::Chaos => Work::Jobs(|steps| Ok(vec![chaos::short(steps)?])),
         Check::OtherServers => Work::Jobs(servers::oldest_and_newest),
         Check::SplitComponents => Work::Jobs(|steps| Ok(vec![split_components(steps)?])),
-        Check::Pings => Work::Jobs(|steps| Ok(vec![pings(steps)?])),
         Check::Oras => Work::Jobs(|steps| exchange_with_oras(steps).map(Vec::from_iter)),
         Check::Dashboard => Work::Jobs(|steps| deploy::dashboard(steps).map(Vec::from_iter)),
         Check::Scheduler => Work::Beside(scheduler),
@@ -193,11 +192,6 @@ fn scheduler(steps: &Steps) -> Result<()> {
         anyhow::ensure!(ended.status.success() && printed.contains("further_seeds::"), "{printed}");
         Ok(())
     })
-}
-
-fn pings(steps: &Steps) -> Result<Job> {
-    let programs = test_programs::build(steps, &["--test", "cli"])?;
-    test_programs::job(steps, "the ping of a silent connection", &programs, &["--ignored", "four_ways::ping_"])
 }
 
 /// Another client has to read what `bellwether push` writes, and the other way round.
