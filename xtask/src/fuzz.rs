@@ -22,7 +22,7 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
-const TARGETS: [&str; 6] = ["envelope", "cbor", "json", "escape", "stages", "split"];
+const TARGETS: [&str; 7] = ["envelope", "cbor", "json", "escape", "stages", "split", "arguments"];
 
 /// What `cargo fuzz --sanitizer none` gives the compiler. None of it needs a nightly one. That would add the address sanitizer,
 /// but these readers have no `unsafe`, and the makers of libdeflate fuzz their C code with it.

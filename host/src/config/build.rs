@@ -12,7 +12,7 @@ use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
 use super::store::ConfiguredStore;
 use super::units::{Size, Time};
-use super::{Config, FixedSettings};
+use super::{BearerTokens, Config, FixedSettings};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
@@ -113,14 +113,31 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     });
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     mark_shared_prefixes(guests.values_mut());
-    let http = http_config(http, &guests)?;
+    let http = http_config(http, &guests, resolve)?;
     Ok(Config { runtime: runtime.registries(registries), store: configured, lock_store, guest_policy, guests, http, fixed })
 }
 
-fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<HttpConfig, Refused> {
-    let file::Http { listen, timeout, max_body, concurrency, idle_timeout, shutdown_delay, trusted_proxies, caches, routes } =
-        http;
+fn http_config(
+    http: file::Http,
+    guests: &BTreeMap<String, ConfiguredGuest>,
+    resolve: &dyn Fn(&Path) -> PathBuf,
+) -> Result<HttpConfig, Refused> {
+    let file::Http {
+        listen,
+        allow_anonymous,
+        timeout,
+        max_body,
+        concurrency,
+        idle_timeout,
+        shutdown_delay,
+        trusted_proxies,
+        caches,
+        routes,
+    } = http;
     let address = |text: String| text.to_socket_addrs().ok().and_then(|mut found| found.next());
+    let unix_socket = listen.as_deref().and_then(|text| text.strip_prefix("unix:")).filter(|path| !path.is_empty());
+    let unix_socket = unix_socket.map(|path| resolve(Path::new(path)));
+    let listen = listen.filter(|_| unix_socket.is_none());
     let listen = listen.map(|text| address(text).ok_or(Refused::Field("http.listen", "is no address: write \"127.0.0.1:8080\"")));
     if timeout.is_some_and(|time| time.0.is_zero()) {
         return Err(Refused::Field("http.timeout", "is 0, so no handler could respond: give at least \"1ms\""));
@@ -134,7 +151,7 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> 
     let trusted_proxies = trusted_proxies.iter().map(|text| text.parse()).collect::<Result<Vec<TrustedProxy>, _>>();
     let trusted_proxies = trusted_proxies.map_err(|why| Refused::from(why).within("http.trusted_proxies"))?;
     let mut known: Vec<HttpRoute> = Vec::new();
-    for file::Route { host, path, guest, cache } in routes {
+    for file::Route { host, path, guest, plugin, cache } in routes {
         let within = |why: Refused| why.within("http.route");
         if !guests.contains_key(&guest) {
             let similar = most_similar(&guest, guests.keys().map(String::as_str));
@@ -144,7 +161,20 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> 
             return Err(within(Error::from(Invalid::Config { what: format!("the guest {guest:?}"), why }).into()));
         }
         let route = HttpRoute::new(host.as_deref(), path.as_deref(), guest, cache);
-        let route = route.map_err(|(field, why)| within(Refused::Field(field, why)))?;
+        let mut route = route.map_err(|(field, why)| within(Refused::Field(field, why)))?;
+        route.is_plugin = plugin;
+        if plugin && route.cache().is_some() {
+            return Err(within(Refused::Field(
+                "cache",
+                "keeps no result of a plugin: leave it out, and cache inside the plugin",
+            )));
+        }
+        if known.iter().any(|other| other.guest() == route.guest() && other.is_plugin() != plugin) {
+            return Err(within(Refused::Field(
+                "plugin",
+                "differs between two routes of one guest: give it to both, or to neither",
+            )));
+        }
         if let Some(other) = known.iter().find(|other| other.is_like(&route)) {
             let what = format!("the guests {:?} and {:?}", other.guest(), route.guest());
             let why = "have the same host and path: give one of them another".to_owned();
@@ -154,6 +184,8 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> 
     }
     Ok(HttpConfig {
         listen: listen.transpose()?,
+        unix_socket,
+        allow_anonymous,
         timeout: timeout.map(|time| time.0),
         max_body: max_body.map(|size| size.0),
         concurrency,
@@ -213,6 +245,9 @@ fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Re
         ("guest.component", guest.component.is_some()),
         ("guest.sha256", guest.sha256.is_some()),
         ("guest.prefix", guest.prefix.is_some()),
+        ("guest.token", guest.token.is_some()),
+        ("guest.world", guest.world.is_some()),
+        ("guest.world_name", guest.world_name.is_some()),
     ];
     match named.into_iter().find(|(_, given)| *given) {
         Some((field, _)) => Err(Refused::Field(field, WHY)),
@@ -229,9 +264,17 @@ fn configured_guest(
     let Some(component) = &guest.component else {
         return Err(Refused::Field("component", "is missing: name the .wasm file of the guest"));
     };
-    let digest = pin("sha256", guest.sha256.as_deref())?;
-    let component = locate(component, registries, resolve)?;
-    Ok(ConfiguredGuest::new(name, component, digest, policy_of(&format!("guests.{name}"), guest, resolve)?))
+    if guest.world.is_none() && guest.world_name.is_some() {
+        return Err(Refused::Field("world_name", "has no effect without `world`: name the WIT that has this world"));
+    }
+    Ok(ConfiguredGuest {
+        name: name.to_owned(),
+        digest: pin("sha256", guest.sha256.as_deref())?,
+        component: locate(component, registries, resolve)?,
+        policy: policy_of(&format!("guests.{name}"), guest, resolve)?,
+        tokens: guest.token.as_ref().map(|secret| BearerTokens::of(secret, resolve)),
+        world: guest.world.as_ref().map(|path| (resolve(path), guest.world_name.clone())),
+    })
 }
 
 fn pin(field: &'static str, text: Option<&str>) -> Result<Option<ComponentDigest>, Refused> {

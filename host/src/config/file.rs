@@ -374,6 +374,13 @@ pub(super) struct Guest {
     pub(super) sha256: Option<String>,
     /// The start of the names of its locks and caches, after the `prefix` of the store.
     pub(super) prefix: Option<String>,
+    /// The bearer token that clients of `bellwether serve` need for this guest: `{ file = "…" }` or `{ env = "…" }`. The secret can have
+    /// several tokens, each on a line. By default clients need none.
+    pub(super) token: Option<GuestValue>,
+    /// The WIT of the world that a served plugin has to fit. That world then decides the API. By default the plugin's own does.
+    pub(super) world: Option<PathBuf>,
+    /// Which world of that package is meant, if it has several.
+    pub(super) world_name: Option<String>,
     /// The locks that a guest may open, as patterns: `*` matches any number of characters, `?` any single one, `[abc]` one of a
     /// set. By default none.
     #[serde(default)]
@@ -476,8 +483,11 @@ pub(super) struct Directory {
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Http {
-    /// The address that `bellwether serve` listens on.
+    /// The address that `bellwether serve` listens on: `HOST:PORT`, or `unix:PATH` for a Unix socket.
     pub(super) listen: Option<String>,
+    /// Whether plugins without a `token` are served beyond loopback.
+    #[serde(default)]
+    pub(super) allow_anonymous: bool,
     /// How long a handler can take until its response begins.
     pub(super) timeout: Option<Time>,
     /// The largest body of a request.
@@ -526,6 +536,9 @@ pub(super) struct Route {
     pub(super) path: Option<String>,
     /// The guest that answers, by its name in `[guests]`.
     pub(super) guest: String,
+    /// Whether the guest is a plugin, whose functions are called with JSON. By default it is an HTTP handler.
+    #[serde(default)]
+    pub(super) plugin: bool,
     /// The cache that keeps the responses, as their headers say. By default there is none.
     pub(super) cache: Option<String>,
 }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::BearerTokens;
 use crate::error::{Error, Invalid};
 use crate::names::CACHES;
 use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Tenant, Wasm};
@@ -9,17 +10,16 @@ use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Ten
 /// A guest with a table `[guests.NAME]` in the configuration.
 #[derive(Debug, Clone)]
 pub struct ConfiguredGuest {
-    name: String,
-    component: PathBuf,
-    digest: Option<ComponentDigest>,
-    policy: GuestPolicy,
+    pub(super) name: String,
+    pub(super) component: PathBuf,
+    pub(super) digest: Option<ComponentDigest>,
+    pub(super) policy: GuestPolicy,
+    /// Only a server needs them, so other commands work while the secret is missing.
+    pub(super) tokens: Option<Result<BearerTokens, String>>,
+    pub(super) world: Option<(PathBuf, Option<String>)>,
 }
 
 impl ConfiguredGuest {
-    pub(super) fn new(name: &str, component: PathBuf, digest: Option<ComponentDigest>, policy: GuestPolicy) -> Self {
-        Self { name: name.to_owned(), component, digest, policy }
-    }
-
     /// Its name in the configuration.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -41,6 +41,21 @@ impl ConfiguredGuest {
     /// What it may do and use.
     pub fn policy(&self) -> &GuestPolicy {
         &self.policy
+    }
+
+    /// The bearer tokens of which its HTTP clients need one, if it has any.
+    ///
+    /// # Errors
+    /// [`Invalid::Config`] if their secret could not be read.
+    pub fn tokens(&self) -> Result<Option<BearerTokens>, Error> {
+        let what = || format!("`guests.{}.token`", self.name);
+        self.tokens.clone().transpose().map_err(|why| Invalid::Config { what: what(), why }.into())
+    }
+
+    /// The WIT that it has to fit as a served plugin, and the name of the world there.
+    #[must_use]
+    pub fn world(&self) -> Option<(&Path, Option<&str>)> {
+        self.world.as_ref().map(|(path, name)| (path.as_path(), name.as_deref()))
     }
 
     /// Its component, pinned to the `sha256` of the configuration. Load it with [`ConfiguredGuest::tenant`].

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -15,6 +16,10 @@ use crate::error::{Error, Invalid};
 pub struct HttpConfig {
     /// The address to listen on.
     pub listen: Option<SocketAddr>,
+    /// The Unix socket to listen on, in the place of an address.
+    pub unix_socket: Option<PathBuf>,
+    /// Whether plugins without a token are served beyond loopback.
+    pub allow_anonymous: bool,
     /// How long a handler can take until its response begins.
     pub timeout: Option<Duration>,
     /// The largest body of a request, in bytes.
@@ -81,6 +86,7 @@ pub struct HttpRoute {
     /// Segments without the slashes around them.
     path: Vec<String>,
     guest: String,
+    pub(super) is_plugin: bool,
     cache: Option<String>,
 }
 
@@ -103,7 +109,7 @@ enum Host {
 impl HttpRoute {
     /// Gives all requests to this guest.
     pub fn to_guest(guest: impl Into<String>) -> Self {
-        Self { host: Host::Any, path: Vec::new(), guest: guest.into(), cache: None }
+        Self { host: Host::Any, path: Vec::new(), guest: guest.into(), is_plugin: false, cache: None }
     }
 
     /// An error names the field and the problem.
@@ -124,7 +130,7 @@ impl HttpRoute {
         if path.contains(['*', '?', '#']) {
             return Err(("path", "is no pattern: write \"/shop\" for that path and all paths below it"));
         }
-        Ok(Self { host, path: segments(path).map(str::to_owned).collect(), guest, cache })
+        Ok(Self { host, path: segments(path).map(str::to_owned).collect(), guest, is_plugin: false, cache })
     }
 
     /// Keeps the responses in a cache, as their headers say.
@@ -143,6 +149,24 @@ impl HttpRoute {
     #[must_use]
     pub fn guest(&self) -> &str {
         &self.guest
+    }
+
+    /// Whether the guest is a plugin, whose functions are called with JSON.
+    #[must_use]
+    pub fn is_plugin(&self) -> bool {
+        self.is_plugin
+    }
+
+    /// Whether it is only for some hosts.
+    #[must_use]
+    pub fn has_host(&self) -> bool {
+        self.host != Host::Any
+    }
+
+    /// The rest of a matching request's path: `/sell` of `/shop/sell`, for a route at `/shop`.
+    #[must_use]
+    pub fn rest_of<'a>(&self, path: &'a str) -> &'a str {
+        self.path.iter().fold(path, |rest, segment| rest.trim_start_matches('/').strip_prefix(segment).unwrap_or(rest))
     }
 
     /// The cache that keeps the responses, if one does.

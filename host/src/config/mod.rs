@@ -24,6 +24,7 @@ mod registries;
 mod schema;
 mod secret;
 mod store;
+mod token;
 mod units;
 
 pub use fixed::FixedSettings;
@@ -31,6 +32,7 @@ pub use guests::ConfiguredGuest;
 pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, RouteMatch, TrustedProxy};
 #[doc(hidden)]
 pub use owners::ConfiguredOwners;
+pub use token::BearerTokens;
 
 /// The configuration version that this program supports.
 pub const VERSION: u32 = 1;

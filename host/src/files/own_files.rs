@@ -91,6 +91,17 @@ pub fn remove(path: &Path, is_ours: &dyn Fn(&[u8]) -> bool) -> Result<(), FileEr
     Err(FileError::Foreign(path.to_owned()))
 }
 
+/// Deletes a Unix socket on which no process listens. Anything else stays.
+#[cfg(unix)]
+pub fn remove_dead_socket(path: &Path) {
+    use std::os::unix::fs::FileTypeExt as _;
+    let is_dead = || std::os::unix::net::UnixStream::connect(path).is_err_and(|why| why.kind() == ErrorKind::ConnectionRefused);
+    if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket()) && is_dead() {
+        // The next attempt to listen there reports the obstacle.
+        let _ = fs::remove_file(path);
+    }
+}
+
 /// Creates a folder and those around it, as far as they are missing.
 ///
 /// # Errors

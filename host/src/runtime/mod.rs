@@ -32,6 +32,7 @@ mod builder;
 mod cache_owners;
 mod call;
 mod cpu;
+mod dynamic;
 mod error;
 pub(crate) mod former_rights;
 mod guest;
@@ -63,11 +64,15 @@ pub use builder::{RuntimeBuilder, StoreChoice};
 #[doc(hidden)]
 pub use call::call_macro;
 pub use call::meter::{CallMeter, CallUsage};
+pub use dynamic::{AnyWorld, AnyWorldPre, DynamicCallError, PluginFunction, ValueLimit};
 pub use error::{GuestError, PlatformError};
 #[cfg(feature = "http")]
 #[allow(deprecated, reason = "released programs use this path")]
 pub use former_rights::HttpLimits;
 pub use guest::Guest;
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub use http::problem_response;
 #[cfg(feature = "http")]
 pub use http::{HttpGuest, OutgoingBody, OutgoingError, OutgoingHttp, ResponseBody};
 pub use instance::limits::GuestMeter;

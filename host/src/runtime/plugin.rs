@@ -147,9 +147,9 @@ impl<W: PluginWorld> Exports for OfWorld<W> {
 
 /// A component with exports of the platform's own. Clones share the code.
 pub struct Plugin<W: PluginWorld> {
-    loaded: Loaded,
+    pub(super) loaded: Loaded,
     builds: Arc<Builds<OfWorld<W>>>,
-    settings: GuestRun,
+    pub(super) settings: GuestRun,
     pool: Arc<Pool<Live<W>>>,
 }
 
@@ -274,8 +274,13 @@ impl<W: PluginWorld> Plugin<W> {
         Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live), holds_locks, watch })
     }
 
+    /// Looks at the build that new calls get.
+    pub(super) fn with_present<R>(&self, look: impl FnOnce(&W::Pre) -> R) -> Result<R, GuestError> {
+        self.builds.present(&self.loaded).map(|build| look(&build.exports.0))
+    }
+
     /// An instance that may have served other calls, once it is awaited.
-    async fn for_one_call(&self, call: &mut Call) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
+    pub(super) async fn for_one_call(&self, call: &mut Call) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
         let (used, ticket) = self.pool.begin_call(&self.loaded, call.reuse);
         let start: Starting<W> = match used {
             Some(live) => Box::pin(std::future::ready(Ok(live))),
@@ -434,7 +439,7 @@ impl<W: PluginWorld> PluginInstance<W> {
 type Starting<W> = BoxFuture<'static, Result<Live<W>, GuestError>>;
 
 /// A running instance. It moves with every call, so it is behind a pointer.
-struct Live<W>(Box<Running<W>>);
+pub(super) struct Live<W>(Box<Running<W>>);
 
 struct Running<W> {
     world: W,
@@ -454,14 +459,14 @@ impl<W: PluginWorld> Live<W> {
     }
 
     /// Ends the instance, unless it has a ticket and can serve another call.
-    fn end_call<R>(self, ticket: Option<Ticket<Self>>, answer: R) -> R {
+    pub(super) fn end_call<R>(self, ticket: Option<Ticket<Self>>, answer: R) -> R {
         if let Some(ticket) = ticket {
             ticket.end_call(self);
         }
         answer
     }
 
-    async fn perform<R, F>(mut self, function: F) -> Result<(Self, R), GuestError>
+    pub(super) async fn perform<R, F>(mut self, function: F) -> Result<(Self, R), GuestError>
     where
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>>,
     {

@@ -16,6 +16,9 @@ use miniz_oxide::mz_adler32_oxide;
 use split::Splitting;
 use wasmparser::{Validator, WasmFeatures};
 
+#[path = "arguments.rs"]
+#[allow(dead_code, reason = "the library uses more of its modules")]
+mod arguments;
 // In the library it needs the feature `component`, with which all of wasmtime would be instrumented.
 #[path = "../../../host/src/engine/split/mod.rs"]
 #[allow(dead_code, reason = "the library uses more of it")]
@@ -25,8 +28,15 @@ mod split;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets by their names, which are those of their corpora.
-pub const ALL: [Target; 6] =
-    [("envelope", envelope), ("cbor", cbor), ("json", json), ("escape", escape), ("stages", stages), ("split", split)];
+pub const ALL: [Target; 7] = [
+    ("envelope", envelope),
+    ("cbor", cbor),
+    ("json", json),
+    ("escape", escape),
+    ("stages", stages),
+    ("split", split),
+    ("arguments", arguments),
+];
 
 /// An entry as it comes from the store: what can be opened can be sealed again, and is the same.
 pub fn envelope(bytes: &[u8]) {
@@ -178,4 +188,9 @@ pub fn split(bytes: &[u8]) {
         }
         _ => {}
     }
+}
+
+/// The JSON of a call of a plugin.
+pub fn arguments(bytes: &[u8]) {
+    arguments::round_trip(bytes);
 }

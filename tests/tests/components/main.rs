@@ -3,6 +3,7 @@
 
 mod code_cache;
 mod compiled;
+mod dynamic_calls;
 mod fixtures;
 mod former_api;
 mod guest_runs;

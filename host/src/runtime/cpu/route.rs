@@ -15,6 +15,11 @@ impl Route {
         Self(FixedState::default().hash_one(TypeId::of::<F>()))
     }
 
+    /// For a function that is called by its name.
+    pub(crate) fn of_name(function: &str) -> Self {
+        Self(FixedState::default().hash_one(function))
+    }
+
     /// The method and the path, without the query. A segment with a digit is probably an id, so all such segments are alike.
     #[cfg(feature = "http")]
     pub(crate) fn of_request<B>(request: &http::Request<B>) -> Self {

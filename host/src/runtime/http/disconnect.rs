@@ -13,7 +13,7 @@ use wasmtime_wasi_http::WasiBody;
 
 use super::body::Progress;
 use super::handler::Handler;
-use super::{HttpGuest, in_time, late_response};
+use super::{HttpGuest, in_time};
 use crate::clock::after;
 use crate::runtime::cpu::scheduler::Attendance;
 
@@ -69,7 +69,7 @@ async fn go_on(mut handler: Handler, awaited: Option<AwaitedHead>, progress: Arc
         if let Some(AwaitedHead { head, since, limit }) = awaited
             && in_time(limit, since, &progress, head).await.is_err()
         {
-            return late_response(limit);
+            return guest.late_response(limit);
         }
         pending().await
     };

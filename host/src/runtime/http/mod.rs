@@ -34,7 +34,6 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body::Body;
-use http_body_util::Full;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
@@ -46,8 +45,8 @@ use wasmtime_wasi_http::{WasiBody, p2, p3};
 
 use super::call::Call;
 use super::call::ranking::{Origin, RequestLimits};
-use super::call::refusal::{Reason, Refusal};
 use super::cpu::route::Route;
+use super::dynamic::Target;
 use super::error::GuestError;
 use super::instance::pool::Pool;
 use super::instance::state::Host;
@@ -68,23 +67,28 @@ use crate::spans::{self, ErrorType as _, step_span};
 
 mod body;
 mod disconnect;
+mod failure;
 mod handler;
 mod instance;
 mod outgoing;
+mod plugin;
 
 pub use body::ResponseBody;
 use body::{LimitedBody, Progress};
 use disconnect::{Attended, AwaitedHead};
+use failure::Failure;
+pub use failure::problem_response;
 use handler::Handler;
 pub(super) use instance::add_to_linker;
 use instance::{Exchange, Instance};
 pub(super) use outgoing::{Connections, HttpClient, Outgoing, PlatformLayer, TraceHeaders};
 pub use outgoing::{OutgoingBody, OutgoingError, OutgoingHttp};
+use plugin::PluginApi;
 
 /// How long a handler that responded with an error gets to end.
 const ENDING: Duration = Duration::from_secs(2);
 
-/// A component that handles HTTP requests. Clones share the code and the limits.
+/// A component that handles HTTP requests, or a [plugin](super::Plugin::http) whose functions they call. Clones share the code and the limits.
 #[derive(Clone)]
 pub struct HttpGuest(Arc<Shared>);
 
@@ -92,18 +96,40 @@ pub struct HttpGuest(Arc<Shared>);
 #[derive(Clone)]
 struct Shared {
     loaded: Loaded,
-    builds: Arc<Builds<ProxyPre<Host>>>,
+    responder: Responder,
     settings: GuestRun,
     /// Their `http_…` parts apply in place of those of the policy.
     own_limits: Option<CallLimits>,
     turns: Arc<Turns>,
     /// The requests among these turns that are in their grace period.
     departed: TaskTracker,
-    pool: Arc<Pool<Box<Instance>>>,
     is_inline: bool,
     /// Words of the library in the log, and what replaces them.
     wording: &'static [(&'static str, &'static str)],
     has_logged_cancellation: Arc<AtomicBool>,
+}
+
+/// The code that answers requests. A replacement never changes its kind.
+#[derive(Clone)]
+#[allow(clippy::large_enum_variant, reason = "a guest has only one, behind a pointer")]
+enum Responder {
+    Handler(Arc<HandlerBuilds>, Arc<Pool<Box<Instance>>>),
+    Plugin(PluginApi),
+}
+
+type HandlerBuilds = Builds<ProxyPre<Host>>;
+
+impl Responder {
+    /// Instances have the tenant and the settings with which they were started, so each combination has its own pool.
+    fn of_handler(loaded: &Loaded, builds: &Arc<HandlerBuilds>) -> Self {
+        Self::Handler(Arc::clone(builds), Pool::new(loaded, &builds.replacements, 0))
+    }
+}
+
+/// What a request is for.
+enum Callee<'a> {
+    Handler(&'a HandlerBuilds, &'a Arc<Pool<Box<Instance>>>),
+    Function(&'a PluginApi, Target),
 }
 
 impl Tenant {
@@ -141,16 +167,19 @@ impl Exports for ProxyPre<Host> {
 }
 
 impl HttpGuest {
-    fn new((loaded, builds): (Loaded, Arc<Builds<ProxyPre<Host>>>)) -> Self {
-        let (pool, turns, settings) = (Pool::new(&loaded, &builds.replacements, 0), Turns::new(None), GuestRun::default());
+    fn new((loaded, builds): (Loaded, Arc<HandlerBuilds>)) -> Self {
+        let responder = Responder::of_handler(&loaded, &builds);
+        Self::of(loaded, responder)
+    }
+
+    fn of(loaded: Loaded, responder: Responder) -> Self {
         Self(Arc::new(Shared {
             loaded,
-            builds,
-            settings,
+            settings: if let Responder::Plugin(api) = &responder { api.plugin.settings.clone() } else { GuestRun::default() },
+            responder,
             own_limits: None,
-            turns,
+            turns: Turns::new(None),
             departed: TaskTracker::new(),
-            pool,
             is_inline: false,
             wording: &[],
             has_logged_cancellation: Arc::default(),
@@ -167,13 +196,12 @@ impl HttpGuest {
 
     /// Both share the code, also after a replacement, and the limits and turns of their requests.
     pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
-        let (loaded, own_limits) = (self.0.loaded.in_tenant(tenant), Some(self.limits()));
-        Self(Arc::new(Shared {
-            pool: Pool::new(&loaded, &self.0.builds.replacements, 0),
-            loaded,
-            own_limits,
-            ..Shared::clone(&self.0)
-        }))
+        let (loaded, own_limits) = (self.0.loaded.in_tenant(tenant.clone()), Some(self.limits()));
+        let responder = match &self.0.responder {
+            Responder::Handler(builds, _) => Responder::of_handler(&loaded, builds),
+            Responder::Plugin(api) => Responder::Plugin(api.with(api.plugin.in_tenant(tenant))),
+        };
+        Self(Arc::new(Shared { loaded, responder, own_limits, ..Shared::clone(&self.0) }))
     }
 
     /// The same handler with the `http_…` parts of these limits, and with turns of its own.
@@ -189,8 +217,11 @@ impl HttpGuest {
     /// The same handler with these arguments, this environment and this output. By default it has none of them.
     #[must_use]
     pub fn with_settings(&self, settings: GuestRun) -> Self {
-        let pool = Pool::new(&self.0.loaded, &self.0.builds.replacements, 0);
-        Self(Arc::new(Shared { settings, pool, ..Shared::clone(&self.0) }))
+        let responder = match &self.0.responder {
+            Responder::Handler(builds, _) => Responder::of_handler(&self.0.loaded, builds),
+            Responder::Plugin(api) => Responder::Plugin(api.with(api.plugin.with_settings(settings.clone()))),
+        };
+        Self(Arc::new(Shared { responder, settings, ..Shared::clone(&self.0) }))
     }
 
     /// The same handler, run by the future of [`HttpGuest::handle`] until its response begins. That saves most requests a task of their
@@ -227,7 +258,10 @@ impl HttpGuest {
     /// The digest of the build that new requests get.
     #[must_use]
     pub fn digest(&self) -> ComponentDigest {
-        self.0.builds.digest()
+        match &self.0.responder {
+            Responder::Handler(builds, _) => builds.digest(),
+            Responder::Plugin(api) => api.plugin.digest(),
+        }
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.
@@ -243,11 +277,18 @@ impl HttpGuest {
     /// As [`Tenant::load_http`]. The handler is then unchanged.
     #[doc(alias = "hot reload")]
     pub async fn replace_async(&self, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
-        self.0.builds.replace(&self.0.loaded, &self.0.settings, wasm.into()).await
+        match &self.0.responder {
+            Responder::Handler(builds, _) => builds.replace(&self.0.loaded, &self.0.settings, wasm.into()).await,
+            // Boxed, so that the future of a handler's replacement stays as small as it is.
+            Responder::Plugin(api) => Box::pin(api.plugin.replace_async(wasm.into())).await,
+        }
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        self.0.builds.replace_on_this_thread(&self.0.loaded, wasm)
+        match &self.0.responder {
+            Responder::Handler(builds, _) => builds.replace_on_this_thread(&self.0.loaded, wasm),
+            Responder::Plugin(api) => api.plugin.replace_on_this_thread(wasm),
+        }
     }
 
     /// Handles a request. Its URI or its `Host` says for which host it is. The scheme is that of an extension of the type [`Scheme`], or else
@@ -275,15 +316,31 @@ impl HttpGuest {
                 }
                 response
             }
-            Err(mut failure) => {
-                tracing::warn!(tenant, guest, status = failure.status.as_u16(), "{}", self.worded(take(&mut failure.why)));
+            Err(failure) => {
+                let mut failure = if self.is_plugin() { failure.for_plugin() } else { failure };
+                failure.why = self.worded(failure.why);
+                // The client of a plugin learns what is wrong with its call, and no operator could correct it.
+                if self.is_plugin() && matches!(failure.status.as_u16(), 400 | 404 | 405 | 415) {
+                    tracing::debug!(tenant, guest, status = failure.status.as_u16(), "{}", failure.why);
+                } else {
+                    tracing::warn!(tenant, guest, status = failure.status.as_u16(), "{}", failure.why);
+                }
                 spans::fail(&span, failure.error.as_ref().map_or(failure.status.as_str(), |why| why.error_type()));
-                failure.into_response()
+                if self.is_plugin() { failure.into_problem() } else { failure.into_text() }
             }
         };
         step.end_unrecorded();
         span.record("status", response.status().as_u16());
         response
+    }
+
+    fn is_plugin(&self) -> bool {
+        matches!(self.0.responder, Responder::Plugin(_))
+    }
+
+    fn late_response(&self, limit: Duration) -> String {
+        let guest = if self.is_plugin() { "plugin" } else { "handler" };
+        format!("the {guest} did not respond within {limit:?}: to give it longer, raise `http_response`")
     }
 
     /// Waits until no request is handled any more.
@@ -295,24 +352,27 @@ impl HttpGuest {
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
-        let request = with_host(request)?;
+        let (callee, request) = match &self.0.responder {
+            Responder::Handler(builds, pool) => (Callee::Handler(builds, pool), with_host(request)?),
+            Responder::Plugin(api) => (Callee::Function(api, api.target(&request)?), request),
+        };
         let of_policy = self.0.loaded.tenant.call_limits();
         let CallLimits { http_body: max, http_response, http_concurrency, http_wait, .. } =
             self.0.own_limits.unwrap_or(of_policy);
         if request.body().size_hint().lower() > max {
-            return Err(too_large(max));
+            return Err(Failure::too_large(max));
         }
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
         let Shared { loaded, settings, turns, departed, .. } = &*self.0;
-        let route = Route::of_request(&request);
+        let route = if let Callee::Function(_, target) = &callee { target.route() } else { Route::of_request(&request) };
         let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
         let mut call =
-            loaded.admit(settings, Origin::Request(&limits), route).await.map_err(|why| refused(why, departed.len()))?;
+            loaded.admit(settings, Origin::Request(&limits), route).await.map_err(|why| Failure::refused(why, departed.len()))?;
         let attendance = Arc::clone(call.attendance.insert(Arc::default()));
         let (sender, head) = oneshot::channel();
         let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress), attendance: Arc::clone(&attendance) };
-        let handler = self.start(exchange, call, http_response).await.map_err(|why| failed(&why))?;
+        let handler = self.start(callee, exchange, call, http_response).await.map_err(|why| Failure::before_call(&why))?;
         let awaited = Some(AwaitedHead { head, since: Instant::now(), limit: http_response });
         let mut attended =
             Attended { handler, awaited, progress, attendance, guest: self.clone(), grace: of_policy.disconnect_grace };
@@ -331,45 +391,52 @@ impl HttpGuest {
         };
         Err(match in_time(*limit, *since, progress, handler.head(head)).await {
             // Whatever the handler made of a part of the body.
-            Ok(_) if progress.is_too_large.load(Relaxed) => too_large(max),
+            Ok(_) if progress.is_too_large.load(Relaxed) => Failure::too_large(max),
             Ok(Ok(Ok(response))) => return Ok(response),
             // Wasmtime also sends an error for a handler of WASI 0.2 that is ending. Its own error says more.
-            Ok(Ok(Err(why))) => {
-                let own = timeout(ENDING, handler.end()).await.ok().flatten().and_then(Result::err);
-                failed(&own.unwrap_or_else(|| GuestError::of_trap(self.name(), &why, None, "")))
-            }
+            Ok(Ok(Err(why))) => match why.downcast::<Failure>() {
+                Ok(of_call) => of_call,
+                Err(why) => {
+                    let own = timeout(ENDING, handler.end()).await.ok().flatten().and_then(Result::err);
+                    Failure::of_guest(&own.unwrap_or_else(|| GuestError::of_trap(self.name(), &why, None, "")))
+                }
+            },
             // The handler has ended. Its own error says more.
             Ok(Err(oneshot::Canceled)) => {
-                handler.end().await.and_then(Result::err).map_or_else(without_response, |why| failed(&why))
+                handler.end().await.and_then(Result::err).map_or_else(without_response, |why| Failure::of_guest(&why))
             }
             Err(_) if progress.waits_for_client.load(Relaxed) => Failure::new(
                 StatusCode::REQUEST_TIMEOUT,
                 format!("the client sent no part of its request for {limit:?} (`http_response`)"),
             ),
-            Err(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, late_response(*limit)),
+            Err(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, self.late_response(*limit)),
         })
     }
 
     /// `rest` is how long the handler can go on after its response.
-    async fn start(&self, exchange: Exchange, mut call: Call, rest: Duration) -> Result<Handler, GuestError> {
-        let Shared { loaded, pool, is_inline, .. } = &*self.0;
-        let (instance, ticket) = match pool.begin_call(loaded, call.reuse) {
-            (Some(instance), ticket) => (instance, ticket),
-            (None, ticket) => (Box::pin(self.new_instance(&mut call)).await?, ticket),
+    async fn start(&self, callee: Callee<'_>, exchange: Exchange, mut call: Call, rest: Duration) -> Result<Handler, GuestError> {
+        let mut handler = match callee {
+            Callee::Handler(builds, pool) => {
+                let (instance, ticket) = match pool.begin_call(&self.0.loaded, call.reuse) {
+                    (Some(instance), ticket) => (instance, ticket),
+                    (None, ticket) => (Box::pin(self.new_instance(builds, &mut call)).await?, ticket),
+                };
+                let shared = Arc::clone(&self.0);
+                let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
+                let shared = Arc::clone(&self.0);
+                Handler::inline(async move { shared.loaded.run(call, serving).await }, rest)
+            }
+            // Boxed, so that requests to a handler stay small.
+            Callee::Function(api, target) => Handler::inline(Box::pin(api.start(target, exchange, call)).await?, rest),
         };
-        let shared = Arc::clone(&self.0);
-        let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
-        let shared = Arc::clone(&self.0);
-        let work = async move { shared.loaded.run(call, serving).await };
-        let mut handler = Handler::inline(work, rest);
-        if !is_inline {
+        if !self.0.is_inline {
             handler.detach();
         }
         Ok(handler)
     }
 
-    async fn new_instance(&self, call: &mut Call) -> Result<Box<Instance>, GuestError> {
-        let Shared { loaded, builds, settings, .. } = &*self.0;
+    async fn new_instance(&self, builds: &HandlerBuilds, call: &mut Call) -> Result<Box<Instance>, GuestError> {
+        let Shared { loaded, settings, .. } = &*self.0;
         let (build, sandbox) = builds.prepare(loaded, call, settings.clone(), false).await?;
         Ok(Instance::new(sandbox, build))
     }
@@ -389,10 +456,6 @@ async fn in_time<T>(
             (head, _) => return head,
         }
     }
-}
-
-fn late_response(limit: Duration) -> String {
-    format!("the handler did not respond within {limit:?}: to give it longer, raise `http_response`")
 }
 
 /// Finds the handler of a component. An error says why it has none.
@@ -431,57 +494,6 @@ fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Failure> {
         *request.uri_mut() = Uri::from_parts(uri).map_err(|_| refuse("the request has an invalid `Host`"))?;
     }
     Ok(request)
-}
-
-fn too_large(max: u64) -> Failure {
-    Failure::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body of the request is over {max} bytes (`http_body`)"))
-}
-
-/// `departed` is the number of requests in their grace period.
-fn refused(Refusal { reason, error }: Refusal, departed: usize) -> Failure {
-    if reason != Reason::HttpConcurrency {
-        return failed(&error);
-    }
-    // This limit is the handler's own, so its response has no error of a guest.
-    Failure { error: None, why: format!("{error}; {departed} of them have lost their client"), ..failed(&error) }
-}
-
-fn failed(why: &GuestError) -> Failure {
-    Failure {
-        error: Some(Box::new(why.clone())),
-        retry_after: why.retry_after(),
-        ..Failure::new(why.http_status(), why.to_string())
-    }
-}
-
-/// Why a request has no response of the handler.
-#[derive(Debug)]
-struct Failure {
-    status: StatusCode,
-    why: String,
-    error: Option<Box<GuestError>>,
-    retry_after: Option<Duration>,
-}
-
-impl Failure {
-    fn new(status: StatusCode, why: impl Into<String>) -> Self {
-        Self { status, why: why.into(), error: None, retry_after: None }
-    }
-
-    /// The client learns only the status: the reason can contain what is not meant for it.
-    fn into_response(self) -> Response<ResponseBody> {
-        let text = self.status.canonical_reason().unwrap_or_default();
-        let mut response = Response::new(ResponseBody::of_host(Full::from(format!("{text}\n"))));
-        *response.status_mut() = self.status;
-        if let Some(time) = self.retry_after {
-            response.headers_mut().insert(header::RETRY_AFTER, time.as_secs().into());
-        }
-        if let Some(error) = self.error {
-            response.extensions_mut().insert(*error);
-        }
-        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("text/plain"));
-        response
-    }
 }
 
 impl<B> tower_service::Service<Request<B>> for HttpGuest

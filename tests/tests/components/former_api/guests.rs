@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether::config::Config;
 use bellwether::error::{Corrupt, TenantClosed};
 use bellwether::guest::{BellwetherCtx, Grant, Quotas};
-use bellwether::runtime::{ComponentDigest, HttpGuest, HttpLimits, StageLimits, StageOptions};
+use bellwether::runtime::{ComponentDigest, HttpGuest, HttpLimits, StageLimits, StageOptions, Wasm};
 use bellwether::store::memory::MemoryStore;
 use bellwether::{Caches, CallLimits, Error, GuestError, GuestLimits, GuestPolicy, GuestRun, Locks, Runtime};
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use crate::guest_runs::embedding::run_embedded;
 use crate::loads::stage;
 use crate::tenants::code::has_moved;
 use crate::tenants::harness::{
-    AnyGuest, DAY, KINDS, Kind, Script, build, call_plugin, next_build, request, until, wasm, with_quotas,
+    AnyGuest, DAY, KINDS, Kind, SERVED, Script, build, call_plugin, next_build, request, until, wasm, with_quotas,
 };
 use crate::tenants::platform::{ASKING, platform};
 use crate::tenants::promises::assert_apart;
@@ -37,6 +37,7 @@ fn load(kind: Kind, runtime: &Runtime) -> AnyGuest {
         Kind::Plugin => AnyGuest::Plugin(Box::new(runtime.load_plugin(wasm()).unwrap())),
         Kind::Http => AnyGuest::Http(Box::new(runtime.load_http(wasm()).unwrap())),
         Kind::InlineHttp => AnyGuest::Http(Box::new(runtime.load_http(wasm()).unwrap().inline())),
+        Kind::Served => AnyGuest::served(&runtime.load_plugin(Wasm::named(SERVED, wasm())).unwrap()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::runtime::Plugin;
+use bellwether::runtime::{AnyWorld, Plugin};
 use bellwether::{CallLimits, GuestError, Runtime};
 use bellwether_tests::wait::PATIENCE;
 use bytes::Bytes;
@@ -62,6 +62,7 @@ async fn tenant_load_lets_other_tasks_run() {
         match kind {
             Kind::Program => drop(tenant.load(&pipe).await.unwrap()),
             Kind::Plugin => drop(tenant.load_plugin::<Script>(&pipe).await.unwrap()),
+            Kind::Served => drop(tenant.load_plugin::<AnyWorld>(&pipe).await.unwrap()),
             Kind::Http | Kind::InlineHttp => drop(tenant.load_http(&pipe).await.unwrap()),
         }
         writer.join().unwrap();

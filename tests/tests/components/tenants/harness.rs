@@ -1,10 +1,11 @@
-//! Runs the commands of `tests/guests/any-kind` through a program, a plugin or an HTTP handler.
+//! Runs the commands of `tests/guests/any-kind` through a program, a plugin, an HTTP handler or a plugin that is served.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use bellwether::runtime::{
-    Capture, ComponentDigest, GuestPolicy, HttpGuest, Output, Plugin, PluginInstance, Plugins, ResponseBody, TenantQuotas,
+    AnyWorld, Capture, ComponentDigest, GuestPolicy, HttpGuest, Output, Plugin, PluginInstance, Plugins, ResponseBody,
+    TenantQuotas, Wasm,
 };
 use bellwether::{Error, Guest, GuestError, GuestRun, Runtime, RuntimeBuilder, Tenant};
 use bellwether_tests::wait::PATIENCE;
@@ -26,7 +27,10 @@ pub(crate) use wit::Script;
 
 pub(crate) const DAY: Duration = Duration::from_hours(24);
 
-pub(crate) const KINDS: [Kind; 4] = [Kind::Program, Kind::Plugin, Kind::Http, Kind::InlineHttp];
+pub(crate) const KINDS: [Kind; 5] = [Kind::Program, Kind::Plugin, Kind::Http, Kind::InlineHttp, Kind::Served];
+
+/// The name by which [`request`] knows a plugin that is served.
+pub(crate) const SERVED: &str = "served";
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
@@ -34,6 +38,8 @@ pub(crate) enum Kind {
     Plugin,
     Http,
     InlineHttp,
+    /// A plugin that requests call with JSON.
+    Served,
 }
 
 #[derive(Clone)]
@@ -59,6 +65,7 @@ impl Kind {
             Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin(wasm()).await?)),
             Self::Http => AnyGuest::Http(Box::new(tenant.load_http(wasm()).await?)),
             Self::InlineHttp => AnyGuest::Http(Box::new(tenant.load_http(wasm()).await?.inline())),
+            Self::Served => AnyGuest::served(&tenant.load_plugin(Wasm::named(SERVED, wasm())).await?),
         })
     }
 
@@ -68,11 +75,16 @@ impl Kind {
             Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin_with(plugins, wasm).await?)),
             Self::Http => AnyGuest::Http(Box::new(tenant.load_http_with(plugins, wasm).await?)),
             Self::InlineHttp => AnyGuest::Http(Box::new(tenant.load_http_with(plugins, wasm).await?.inline())),
+            Self::Served => AnyGuest::served(&tenant.load_plugin_with(plugins, Wasm::named(SERVED, wasm)).await?),
         })
     }
 }
 
 impl AnyGuest {
+    pub(crate) fn served(plugin: &Plugin<AnyWorld>) -> Self {
+        Self::Http(Box::new(plugin.http().inline()))
+    }
+
     pub(crate) async fn replace(&self, wasm: Bytes) -> Result<(), Error> {
         match self {
             Self::Program(program) => program.replace_async(wasm).await,
@@ -122,7 +134,7 @@ impl AnyGuest {
                 let mut response = request(&handler.with_settings(run), commands).await;
                 response.extensions_mut().remove::<GuestError>().map_or(Ok(()), Err)?;
                 assert_eq!(response.status(), 200, "{commands}");
-                Ok(String::from_utf8(response.collect().await.unwrap().to_bytes().into()).unwrap())
+                Ok(answer(handler, response).await)
             }
         }
     }
@@ -153,7 +165,18 @@ pub(crate) async fn call_instance(instance: &mut PluginInstance<Script>, command
 }
 
 pub(crate) async fn request(handler: &HttpGuest, commands: &str) -> Response<ResponseBody> {
+    if handler.name() == SERVED {
+        let arguments = serde_json::json!({ "commands": commands }).to_string();
+        return handler
+            .handle(Request::post("/perform").header("content-type", "application/json").body(arguments).unwrap())
+            .await;
+    }
     handler.handle(Request::get("http://shop.test/").header("commands", commands).body(String::new()).unwrap()).await
+}
+
+pub(crate) async fn answer(handler: &HttpGuest, response: Response<ResponseBody>) -> String {
+    let text = String::from_utf8(response.collect().await.unwrap().to_bytes().into()).unwrap();
+    if handler.name() == SERVED { serde_json::from_str(&text).unwrap() } else { text }
 }
 
 pub(crate) fn wasm() -> Bytes {

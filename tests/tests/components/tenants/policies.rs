@@ -66,13 +66,13 @@ async fn unlisted_tenant_shares_the_names_of_the_runtime() {
 #[tokio::test]
 async fn call_limits_reach_each_kind_of_guest() {
     let runtime = runtime().await;
-    let policy = within(CallLimits::default().write_bytes(1).http_body(3));
+    let policy = within(CallLimits::default().write_bytes(1).http_body(99));
     for kind in KINDS {
         let (_, guest) = kind.add(&runtime, "limited", policy.clone()).await;
         guest.is_refused("set pages key value", &["Limit("]).await;
     }
     let handler = runtime.tenant("uploads", policy).unwrap().load_http(wasm()).await.unwrap();
-    let upload = Request::post("http://shop.test/").body("four".to_owned()).unwrap();
+    let upload = Request::post("http://shop.test/").body("x".repeat(100)).unwrap();
     assert_eq!(handler.handle(upload).await.status(), 413);
 }
 

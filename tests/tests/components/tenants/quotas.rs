@@ -20,11 +20,11 @@ async fn tenant_quota_of_written_bytes_counts_all_calls_of_all_guests() {
     let (runtime, policy) = (runtime().await, with_quotas(|quotas| quotas.write_bytes(10_000, DAY)));
     let tenant = runtime.tenant("shop", policy.clone()).unwrap();
     for kind in KINDS {
-        kind.load(&tenant).await.unwrap().answers("fill 2250", "ok").await;
+        kind.load(&tenant).await.unwrap().answers("fill 1800", "ok").await;
     }
     for kind in KINDS {
         let guest = kind.load(&tenant).await.unwrap();
-        guest.is_refused("fill 2250", &["Limit(", "shop", "`write_bytes`"]).await;
+        guest.is_refused("fill 1800", &["Limit(", "shop", "`write_bytes`"]).await;
         guest.answers("get pages key", "missing").await;
         kind.add(&runtime, "neighbour", policy.clone()).await.1.answers("fill 9000", "ok").await;
     }

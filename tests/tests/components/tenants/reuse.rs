@@ -8,15 +8,15 @@ use bellwether::{CallLimits, GuestError, GuestRun, Runtime};
 use bellwether_tests::Server;
 use bellwether_tests::wait::PATIENCE;
 use futures_util::future::join_all;
-use http_body_util::BodyExt as _;
 
 use super::harness::{
-    AnyGuest, End, Kind, Script, build, call_plugin, is_held, next_build, request, runtime, until, until_held, wasm, with_quotas,
+    AnyGuest, End, Kind, Script, answer, build, call_plugin, is_held, next_build, request, runtime, until, until_held, wasm,
+    with_quotas,
 };
 use crate::compiled::compiled;
 use crate::fixtures::{granted, unlisted, within};
 
-const KINDS: [Kind; 3] = [Kind::Plugin, Kind::Http, Kind::InlineHttp];
+const KINDS: [Kind; 4] = [Kind::Plugin, Kind::Http, Kind::InlineHttp, Kind::Served];
 
 const OFTEN: u32 = u32::MAX;
 
@@ -27,7 +27,7 @@ async fn call(guest: &AnyGuest, commands: &str) -> End {
         AnyGuest::Http(handler) => {
             let mut response = request(handler, commands).await;
             response.extensions_mut().remove::<GuestError>().map_or(Ok(()), Err)?;
-            Ok(String::from_utf8(response.collect().await.unwrap().to_bytes().into()).unwrap())
+            Ok(answer(handler, response).await)
         }
         AnyGuest::Program(_) => panic!("programs have no reuse"),
     }

@@ -1,0 +1,133 @@
+//! Counts the memory that the host uses for the values of a dynamic call.
+
+use std::io;
+use std::sync::Arc;
+
+use wasmtime::component::Val;
+
+use super::DynamicCallError;
+use crate::account::{Account, MemoryShare};
+use crate::error::SpentQuota;
+use crate::runtime::GuestError;
+use crate::runtime::loaded::Loaded;
+
+/// The tenant's count is shared among threads, so it is changed only in steps of at least this size.
+const STEP: u64 = 4096;
+
+/// The memory that the arguments of one call can take, and its result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ValueLimit {
+    /// The limit, in bytes.
+    pub max: u64,
+    /// Its setting: `call_bytes`, or `quotas.memory` if that is lower.
+    pub setting: &'static str,
+}
+
+impl ValueLimit {
+    pub(super) fn of_call(loaded: &Loaded) -> Self {
+        Self { max: loaded.tenant.call_limits().call_bytes, setting: "call_bytes" }
+    }
+
+    pub(super) fn of_tenant(loaded: &Loaded) -> Self {
+        let of_call = Self::of_call(loaded);
+        let quota = loaded.account().quotas().memory.filter(|max| *max < of_call.max);
+        quota.map_or(of_call, |max| Self { max, setting: "quotas.memory" })
+    }
+}
+
+impl std::fmt::Display for ValueLimit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Self { max, setting }, item) = (self, size_of::<Val>());
+        write!(f, "more than {max} bytes of memory (`{setting}`), in which each item of a list takes at least {item} bytes")
+    }
+}
+
+/// Memory that counts for a tenant until this is dropped.
+pub(crate) struct Allowance {
+    account: Arc<Account>,
+    guest: Arc<str>,
+    limit: ValueLimit,
+    is_before_call: bool,
+    used: u64,
+    counted: u64,
+    share: Option<MemoryShare>,
+    refusal: Option<Box<SpentQuota>>,
+}
+
+impl Allowance {
+    pub(super) fn new(loaded: &Loaded, limit: ValueLimit, is_before_call: bool) -> Self {
+        let (account, guest) = (Arc::clone(loaded.account()), Arc::clone(&loaded.name));
+        Self { account, guest, limit, is_before_call, used: 0, counted: 0, share: None, refusal: None }
+    }
+
+    /// Adds bytes, and returns whether they are within the limit. Only [`Allowance::check`] tells of a spent quota, so call that before
+    /// the next await. A value that can never fit is thus not taken for one that is worth a retry.
+    pub(super) fn take(&mut self, bytes: usize) -> bool {
+        self.used = self.used.saturating_add(bytes as u64);
+        if self.used > self.limit.max {
+            return false;
+        }
+        if self.used - self.counted >= STEP && self.refusal.is_none() && self.account.is_metered() {
+            self.refusal = self.share.get_or_insert_with(|| self.account.memory_share()).grow(self.used - self.counted).err();
+            self.counted = self.used;
+        }
+        true
+    }
+
+    pub(super) fn give_back(&mut self, bytes: usize) {
+        self.used = self.used.saturating_sub(bytes as u64);
+        let surplus = self.counted.saturating_sub(self.used);
+        self.counted -= surplus;
+        self.share.iter_mut().for_each(|share| share.shrink(surplus));
+    }
+
+    /// Why bytes were refused, if any were.
+    pub(super) fn check(&mut self) -> Result<(), DynamicCallError> {
+        match self.refusal.take() {
+            _ if self.used > self.limit.max && self.is_before_call => Err(DynamicCallError::ArgumentsTooLarge(self.limit)),
+            _ if self.used > self.limit.max => Err(DynamicCallError::ResultTooLarge(self.limit)),
+            Some(quota) => Err(GuestError::quota(&self.guest, quota).with_call_begun(!self.is_before_call).into()),
+            None => Ok(()),
+        }
+    }
+}
+
+/// JSON whose memory counts for a tenant.
+pub(crate) struct CountedJson {
+    pub(super) text: Vec<u8>,
+    pub(super) allowance: Allowance,
+}
+
+impl CountedJson {
+    /// An empty text for the arguments of a call.
+    pub(crate) fn for_arguments(loaded: &Loaded) -> Self {
+        Self { text: Vec::new(), allowance: Allowance::new(loaded, ValueLimit::of_tenant(loaded), true) }
+    }
+
+    #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only requests arrive in parts"))]
+    pub(crate) fn append(&mut self, part: &[u8]) -> Result<(), DynamicCallError> {
+        self.allowance.take(part.len());
+        self.allowance.check().map(|()| self.text.extend_from_slice(part))
+    }
+}
+
+impl io::Write for CountedJson {
+    fn write(&mut self, part: &[u8]) -> io::Result<usize> {
+        if !self.allowance.take(part.len()) {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        self.text.extend_from_slice(part);
+        Ok(part.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl AsRef<[u8]> for CountedJson {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}

@@ -1,0 +1,281 @@
+//! Plugins whose world is known only when the program runs. Their arguments and results are JSON.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use thiserror::Error as ThisError;
+use wasmtime::Store;
+use wasmtime::component::{Instance, InstancePre, Type, Val};
+
+use self::allowance::Allowance;
+pub(super) use self::allowance::CountedJson;
+pub use self::allowance::ValueLimit;
+pub use self::exports::PluginFunction;
+use self::exports::{Exports, Signature};
+use self::invocation::Returned;
+use self::reader::{Arguments, Misfit, Parameters};
+use self::types::ValueType;
+use super::call::Call;
+use super::call::ranking::Origin;
+use super::cpu::route::Route;
+use super::loaded::Loaded;
+use super::{GuestError, Host, Plugin, PluginWorld};
+
+mod allowance;
+mod exports;
+mod invocation;
+mod reader;
+#[cfg(test)]
+mod tests;
+mod types;
+mod writer;
+
+/// The world of a plugin with any exports. Its functions are called by name, with JSON, so it needs no `bindgen!`.
+///
+/// ```no_run
+/// # async fn example(tenant: bellwether::Tenant) -> Result<(), Box<dyn std::error::Error>> {
+/// use bellwether::runtime::AnyWorld;
+///
+/// let plugin = tenant.load_plugin::<AnyWorld>("tickets.wasm").await?;
+/// assert_eq!(plugin.functions()[0].name(), "sell");
+/// assert_eq!(plugin.call_json("sell", r#"{"show": "Hamlet"}"#).await?, r#"{"ok":40}"#);
+/// # Ok(()) }
+/// ```
+#[doc(alias = "dynamic call")]
+pub struct AnyWorld {
+    instance: Instance,
+    exports: Arc<Exports>,
+}
+
+/// A component with the types of its functions.
+pub struct AnyWorldPre {
+    component: InstancePre<Host>,
+    exports: Arc<Exports>,
+}
+
+impl PluginWorld for AnyWorld {
+    type Pre = AnyWorldPre;
+
+    fn check(component: InstancePre<Host>) -> wasmtime::Result<AnyWorldPre> {
+        Ok(AnyWorldPre { exports: Arc::new(Exports::of(component.component())), component })
+    }
+
+    fn start<'a>(pre: &'a AnyWorldPre, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<Self>> {
+        Box::pin(async move {
+            Ok(Self { instance: pre.component.instantiate_async(store).await?, exports: Arc::clone(&pre.exports) })
+        })
+    }
+}
+
+/// Why a call by name has no result. The plugin's own `err` is a result.
+#[derive(Debug, Clone, PartialEq, Eq, ThisError)]
+#[non_exhaustive]
+pub enum DynamicCallError {
+    /// The plugin has no function of this name that JSON can call.
+    #[error("the plugin has no function {0:?}")]
+    UnknownFunction(String),
+    /// An argument is wrong, missing or unknown, or the JSON is malformed. The plugin has not run.
+    #[error("{}: {why}", if path.is_empty() { "the arguments are wrong".to_owned() } else { format!("the argument {path:?} is wrong") })]
+    #[non_exhaustive]
+    Argument {
+        /// Such as `order.items[2].count`. Empty for the arguments as a whole.
+        path: String,
+        /// The problem.
+        why: String,
+    },
+    /// The arguments exceed a limit. The plugin has not run.
+    #[error("the arguments need {0}: send less, or raise the limit")]
+    ArgumentsTooLarge(ValueLimit),
+    /// The plugin has run, and its result exceeds a limit.
+    #[error("the result needs {0}: return less, or raise the limit")]
+    ResultTooLarge(ValueLimit),
+    /// The call was refused or ended, as a call with types can be.
+    #[error(transparent)]
+    Guest(#[from] GuestError),
+}
+
+/// A function with the types that the present build gives it.
+pub(super) struct Target {
+    function: Arc<PluginFunction>,
+    signature: Arc<Signature>,
+}
+
+impl Target {
+    pub(super) fn route(&self) -> Route {
+        Route::of_name(self.function.name())
+    }
+}
+
+/// The work of a call. The inner error is no fault of the guest.
+type JsonWork = BoxFuture<'static, Result<Result<CountedJson, DynamicCallError>, GuestError>>;
+
+impl Plugin<AnyWorld> {
+    /// The functions of the present build, in the order of their names. Those with resources, streams, futures or maps are left out.
+    #[must_use]
+    pub fn functions(&self) -> Vec<PluginFunction> {
+        self.exports().map(|exports| exports.functions.values().map(|it| PluginFunction::clone(it)).collect()).unwrap_or_default()
+    }
+
+    /// Calls a function as [`Plugin::call`] does. `arguments` is a JSON object with the arguments by name. The result is JSON too, and
+    /// `null` if the function has none. Integers of 64 bits are strings, and `list<u8>` is base64. The manual has the other types.
+    ///
+    /// The values count for the tenant's memory, and `call_bytes` limits them.
+    ///
+    /// # Errors
+    /// See [`DynamicCallError`].
+    pub async fn call_json(&self, function: &str, arguments: impl Into<Vec<u8>>) -> Result<String, DynamicCallError> {
+        let (target, text) = (self.target(function, None)?, arguments.into());
+        let mut call = self.loaded.admit(&self.settings, Origin::Call, target.route()).await.map_err(GuestError::from)?;
+        let mut arguments = CountedJson { text, ..CountedJson::for_arguments(&self.loaded) };
+        arguments.allowance.take(arguments.text.len());
+        let work = self.json_work(&mut call, target, std::future::ready(Ok(arguments))).await?;
+        let json = self.loaded.run(call, work).await??.text;
+        Ok(String::from_utf8(json).unwrap_or_default())
+    }
+
+    /// The types of the parameters of any function. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn parameter_types(&self, interface: Option<&str>, function: &str) -> Option<Vec<Type>> {
+        Some(self.exports().ok()?.ty(interface, function)?.params().map(|(_, ty)| ty).collect())
+    }
+
+    /// Calls any function with the values of wasmtime. This is public for the command line only.
+    ///
+    /// # Errors
+    /// See [`DynamicCallError`].
+    #[doc(hidden)]
+    pub async fn call_values(
+        &self,
+        interface: Option<&str>,
+        name: &str,
+        arguments: Vec<Val>,
+    ) -> Result<Option<Val>, DynamicCallError> {
+        let unknown = || DynamicCallError::UnknownFunction(name.to_owned());
+        let ty = self.exports()?.ty(interface, name).ok_or_else(unknown)?;
+        let (has_result, is_async, limit) = (ty.results().len() > 0, ty.async_(), ValueLimit::of_call(&self.loaded));
+        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::of_name(name)).await.map_err(GuestError::from)?;
+        let (start, ticket) = self.for_one_call(&mut call).await?;
+        let (interface, name) = (interface.map(str::to_owned), name.to_owned());
+        let work = async move {
+            let performing = start.await?.perform(move |world, store| {
+                Box::pin(async move {
+                    let function =
+                        world.exports.index(interface.as_deref(), &name).and_then(|it| world.instance.get_func(&mut *store, it));
+                    let Some(function) = function else { return Ok(Err(DynamicCallError::UnknownFunction(name))) };
+                    within(limit, is_async, invocation::call(function, store, &arguments, has_result).await)
+                })
+            });
+            performing.await.map(|(live, result)| live.end_call(ticket.filter(|_| result.is_ok()), result))
+        };
+        self.loaded.run(call, Box::pin(work)).await?
+    }
+
+    /// The JSON of `bellwether call`, in which integers of 64 bits and bytes are numbers. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plain_json(value: Option<&Val>) -> impl serde::Serialize {
+        writer::Json(value, None)
+    }
+
+    fn exports(&self) -> Result<Arc<Exports>, GuestError> {
+        self.with_present(|pre| Arc::clone(&pre.exports))
+    }
+
+    /// Finds a function among those of a platform's world, or else among the plugin's own.
+    pub(super) fn target(&self, name: &str, world: Option<&[Arc<PluginFunction>]>) -> Result<Target, DynamicCallError> {
+        let exports = self.exports()?;
+        let function = world.map_or_else(|| exports.functions.get(name), |world| world.iter().find(|it| it.name() == name));
+        let target =
+            function.and_then(|it| Some(Target { signature: Arc::clone(exports.signature(it)?.1), function: Arc::clone(it) }));
+        target.ok_or_else(|| DynamicCallError::UnknownFunction(name.chars().take(200).collect()))
+    }
+
+    /// Gets an admitted call its instance. The work also reads and writes the JSON, so that the tenant pays for that time.
+    pub(super) async fn json_work(
+        &self,
+        call: &mut Call,
+        target: Target,
+        json: impl Future<Output = Result<CountedJson, DynamicCallError>> + Send + 'static,
+    ) -> Result<JsonWork, GuestError> {
+        let ((start, ticket), loaded) = (self.for_one_call(call).await?, self.loaded.clone());
+        Ok(Box::pin(async move {
+            let limit = ValueLimit::of_tenant(&loaded);
+            let (arguments, of_arguments) = match json.await.and_then(|json| target.read(json)) {
+                Ok(read) => read,
+                Err(why) => return unless_of_guest(Err(why)),
+            };
+            let (signature, guest) = (Arc::clone(&target.signature), loaded.clone());
+            let performing =
+                start.await?.perform(move |world, store| Box::pin(target.call(world, store, arguments, limit, guest)));
+            let (live, returned) = performing.await?;
+            drop(of_arguments);
+            let returned = live.end_call(ticket.filter(|_| returned.is_ok()), returned);
+            unless_of_guest(returned.and_then(|returned| write(&returned, &signature, &loaded, limit)))
+        }))
+    }
+}
+
+impl Target {
+    /// The text and its values exist at the same time, so they share one limit.
+    fn read(&self, CountedJson { text, mut allowance }: CountedJson) -> Result<(Arguments, Allowance), DynamicCallError> {
+        let Self { function, signature } = self;
+        let parameters =
+            Parameters { names: function.parameters(), types: &signature.parameters, wants_bytes: signature.passes_bytes() };
+        let arguments = reader::read(&text, parameters, &mut |bytes| allowance.take(bytes));
+        allowance.check()?;
+        allowance.give_back(text.len());
+        Ok((arguments.map_err(|Misfit { path, why }| DynamicCallError::Argument { path, why })?, allowance))
+    }
+
+    async fn call(
+        self,
+        world: &AnyWorld,
+        store: &mut Store<Host>,
+        arguments: Arguments,
+        limit: ValueLimit,
+        loaded: Loaded,
+    ) -> wasmtime::Result<Result<Returned, DynamicCallError>> {
+        let own = world.exports.signature(&self.function);
+        let own = own.filter(|(_, own)| own.parameters == self.signature.parameters && own.result == self.signature.result);
+        let Some((function, own)) = own.and_then(|(index, own)| Some((world.instance.get_func(&mut *store, index)?, own))) else {
+            return Ok(Err(GuestError::start(&loaded.name, "a build with other types has just replaced it: try again").into()));
+        };
+        // Wasmtime makes the result before it can be counted, so it must not exceed the tenant's memory by itself.
+        store.set_hostcall_fuel(usize::try_from(limit.max).unwrap_or(usize::MAX));
+        let may_exceed_quota = loaded.account().quotas().memory.is_some() && own.result.as_ref().is_some_and(ValueType::has_list);
+        let call = pin!(own.call(function, store, arguments));
+        within(limit, own.is_async, if may_exceed_quota { invocation::without_pause_in_cleanup(call).await } else { call.await })
+    }
+}
+
+/// Tells a result that is too large from a fault of the guest.
+fn within<R>(limit: ValueLimit, is_async: bool, end: wasmtime::Result<R>) -> wasmtime::Result<Result<R, DynamicCallError>> {
+    match end {
+        Err(why) if invocation::is_too_large(&why, is_async) => Ok(Err(DynamicCallError::ResultTooLarge(limit))),
+        end => end.map(Ok),
+    }
+}
+
+/// Lets metrics and spans see a refusal, as they do for a call with types.
+fn unless_of_guest<R>(end: Result<R, DynamicCallError>) -> Result<Result<R, DynamicCallError>, GuestError> {
+    match end {
+        Err(DynamicCallError::Guest(why)) => Err(why),
+        end => Ok(end),
+    }
+}
+
+/// Only the JSON has to find room in the quota. The values end within this poll, and the plugin has run, so a refusal would lose its result.
+fn write(
+    returned: &Returned,
+    signature: &Signature,
+    loaded: &Loaded,
+    limit: ValueLimit,
+) -> Result<CountedJson, DynamicCallError> {
+    let mut json =
+        CountedJson { text: Vec::with_capacity(returned.json_length()), allowance: Allowance::new(loaded, limit, false) };
+    // Only the allowance can make this fail.
+    let _ = returned.write(signature.result.as_ref(), &mut serde_json::Serializer::new(&mut json));
+    json.allowance.check().map(|()| json)
+}

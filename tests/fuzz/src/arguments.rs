@@ -1,0 +1,52 @@
+//! The arguments of a plugin as a client sends them.
+
+use self::reader::{Arguments, Parameters};
+use self::types::ValueType as T;
+use self::writer::Json;
+
+// In the library they need the feature `component`, with which the compiler of wasmtime would be instrumented too.
+#[path = "../../../host/src/runtime/dynamic/reader.rs"]
+mod reader;
+#[path = "../../../host/src/runtime/dynamic/types.rs"]
+mod types;
+#[path = "../../../host/src/runtime/dynamic/writer.rs"]
+mod writer;
+
+/// Reads the optional argument `it`, and asserts that the reader stops when it is refused memory.
+fn read(json: &[u8], ty: &T, mut left: usize) -> Option<wasmtime::component::Val> {
+    let parameters = Parameters { names: &["it".to_owned()], types: std::slice::from_ref(ty), wants_bytes: false };
+    let mut is_refused = false;
+    let arguments = reader::read(json, parameters, &mut |bytes| {
+        is_refused |= bytes > left;
+        left = left.saturating_sub(bytes);
+        !is_refused
+    });
+    match arguments {
+        Ok(Arguments::Values(mut values)) if !is_refused => values.pop(),
+        Ok(_) => panic!("it has read beyond its memory, or other values"),
+        Err(misfit) => {
+            assert!(misfit.path.len() + misfit.why.len() < 2000, "an error quotes too much");
+            None
+        }
+    }
+}
+
+/// What can be read comes back the same from both forms of JSON.
+pub(super) fn round_trip(json: &[u8]) {
+    let names = |names: &str| names.split(' ').map(str::to_owned).collect();
+    let option = |ty| T::Option(Box::new(ty));
+    let numbers = T::Tuple(vec![T::S8, T::U8, T::S16, T::U16, T::S32, T::U32]);
+    let result = T::Result(Box::new([Some(T::Bytes), None]));
+    let record = T::Record(names("a b"), vec![option(option(T::Char)), T::Flags(names("x y"))]);
+    let payloads = [T::Bool, numbers, T::S64, T::U64, T::F32, T::F64, T::String, result, record, T::Enum(names("x y"))];
+    let case = T::Variant(names("t n s u f d w r o e z"), payloads.map(Some).into_iter().chain([None]).collect());
+    let ty = option(T::List(Box::new(case)));
+    read(json, &ty, 500);
+    let Some(value) = read(json, &ty, usize::MAX) else { return };
+    for form in [Some(&ty), None] {
+        let written = format!(r#"{{"it": {}}}"#, serde_json::to_string(&Json(Some(&value), form)).expect("it can be written"));
+        let again = read(written.as_bytes(), &ty, usize::MAX).expect("what is written can be read");
+        // The order of flags is that of the text, so it stays too.
+        assert_eq!(again, value, "{written}");
+    }
+}
