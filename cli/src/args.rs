@@ -5,8 +5,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::settings::{Settings, VARIABLES};
 use crate::{
-    bench, cache, call, check, compile, config, dev, entry, held_locks, inspect, install, lock, new, push, run, serve, take,
-    tokens, top, wit,
+    bench, cache, call, check, compile, config, dev, entry, held_locks, inspect, install, lock, new, openapi, push, run, serve,
+    take, tokens, top, wit,
 };
 
 /// Distributed locks and caches for the shell, and a runner for WebAssembly guests that use them.
@@ -41,7 +41,7 @@ impl Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Run(run::Options),
-    Serve(serve::Options),
+    Serve(Box<serve::Options>),
     Call(call::Options),
     Get(entry::Get),
     Set(entry::Set),
@@ -58,6 +58,7 @@ pub(crate) enum Command {
     Extend(tokens::Extend),
     Release(tokens::Release),
     Inspect(inspect::Options),
+    Openapi(openapi::Options),
     Check(check::Options),
     Bench(bench::Options),
     New(new::Options),

@@ -3,8 +3,6 @@
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
-
 /// Reads an address to listen on.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let mut found = text.to_socket_addrs().map_err(|why| format!("{why}: write HOST:PORT"))?;
@@ -20,9 +18,9 @@ pub(crate) fn bind(address: SocketAddr) -> std::io::Result<std::net::TcpListener
 }
 
 /// Waits for a client. Can be dropped without losing one.
-pub(crate) async fn next_connection(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+pub(crate) async fn next_connection<T, F: Future<Output = std::io::Result<T>>>(accept: impl Fn() -> F) -> T {
     loop {
-        match listener.accept().await {
+        match accept().await {
             Ok(accepted) => return accepted,
             Err(why) => tracing::warn!("cannot accept a connection: {why}"),
         }

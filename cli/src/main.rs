@@ -30,6 +30,7 @@ mod listen;
 mod lock;
 mod metrics;
 mod new;
+mod openapi;
 mod output;
 mod owner;
 mod prompt;
@@ -115,6 +116,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Bench(command) => bench::bench(settings, command).await,
         Command::Check(command) => check::check(settings, command).await,
         Command::Inspect(command) => inspect::inspect(settings, command).await,
+        Command::Openapi(command) => openapi::openapi(settings, command).await,
         Command::Push(command) => push::push(settings, command).await,
         Command::Compile(command) => compile::compile(settings, command).await,
         Command::Config(command) => config::config(settings, command).await,

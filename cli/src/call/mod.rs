@@ -3,15 +3,17 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use bellwether::Runtime;
 use bellwether::config::ConfiguredGuest;
-use bellwether::runtime::{Capture, ComponentDigest, ComponentInfo, ComponentKind, GuestRun, Output, Plugin};
+use bellwether::runtime::{
+    AnyWorld, Capture, ComponentDigest, ComponentInfo, ComponentKind, ComponentSource, DynamicCallError, FetchedComponent,
+    GuestRun, Output, Plugin,
+};
+use bellwether::{Runtime, Tenant};
 use clap::Args;
 use futures_util::future::join_all;
 use serde_json::json;
 use wasmtime::component::Val;
 
-use self::any_world::{AnyWorld, Call};
 use self::invocation::Invocation;
 use self::platform::Answer;
 use crate::debugging::{self, Debugger};
@@ -20,12 +22,9 @@ use crate::rights::Rights;
 use crate::settings::Settings;
 use crate::signals::{self, Signals};
 use crate::stages::Stages;
-use crate::world::{World, quoted};
+use crate::world::{Function, World, quoted};
 use crate::{output, run, time};
 
-pub(crate) use self::any_world::load;
-
-mod any_world;
 mod invocation;
 mod platform;
 mod reader;
@@ -136,8 +135,9 @@ async fn load_and_call(settings: &Settings, runtime: &Runtime, options: &Options
     // No call is made unless all arguments are right.
     let (plugin, mut calls) = (with_mark(""), Vec::new());
     for invocation in &invocations {
-        let types = any_world::parameter_types(&plugin, invocation.function).await?;
-        calls.push(Call::new(invocation.function, invocation.arguments(&types)?));
+        let function = invocation.function;
+        let types = plugin.parameter_types(function.interface_name().as_deref(), &function.wit.name).unwrap_or_default();
+        calls.push((function, invocation.arguments(&types)?));
     }
     let Some(callers) = options.parallel else { return make_calls(&plugin, &calls, |result| print(result, options.json)).await };
     let began = Instant::now();
@@ -151,15 +151,35 @@ async fn load_and_call(settings: &Settings, runtime: &Runtime, options: &Options
     Ok(ends.await.into_iter().max().unwrap_or(0))
 }
 
+/// Compiles a plugin whose own world is `world`, and links it to a platform that gives these answers. Nothing is started.
+///
+/// # Errors
+/// If the runtime refuses the component, and for an answer that fits several functions.
+pub(crate) async fn load(
+    runtime: &Runtime,
+    tenant: &Tenant,
+    component: FetchedComponent,
+    world: &World,
+    answers: &[Answer],
+) -> Result<Plugin<AnyWorld>, Failure> {
+    let imports = platform::imports(runtime, &ComponentInfo::read(component.clone())?, world, answers)?;
+    Ok(tenant.load_plugin_with(&imports, ComponentSource::from(component).without_trial_start()).await?)
+}
+
 /// Makes the calls one after the other, until one traps. Returns the exit status.
 async fn make_calls(
     plugin: &Plugin<AnyWorld>,
-    calls: &[Call],
+    calls: &[(Function<'_>, Vec<Val>)],
     print: impl Fn(Option<&Val>) -> Result<(), Failure>,
 ) -> Result<u8, Failure> {
     let mut status = 0;
-    for call in calls {
-        let result = call.clone().make(plugin).await?;
+    for (function, arguments) in calls {
+        let result = plugin.call_values(function.interface_name().as_deref(), &function.wit.name, arguments.clone()).await;
+        let result = result.map_err(|why| match why {
+            DynamicCallError::Guest(why) => why.into(),
+            DynamicCallError::ResultTooLarge(_) => Failure::new(status::LIMIT, why.to_string()),
+            why => Failure::new(status::UNUSABLE, why.to_string()),
+        })?;
         print(result.as_ref())?;
         if matches!(result, Some(Val::Result(Err(_)))) {
             status = status::ABSENT;

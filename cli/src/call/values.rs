@@ -1,6 +1,9 @@
 //! Values of the component model as WAVE or JSON, and the errors of WAVE.
 
-use serde_json::{Value, json};
+use std::borrow::Cow;
+
+use bellwether::runtime::{AnyWorld, Plugin};
+use serde_json::Value;
 use wasmtime::component::Val;
 use wasmtime::component::wasm_wave::parser::{ParserError, ParserErrorKind};
 
@@ -19,9 +22,23 @@ pub(super) fn explain(error: &ParserError, source: &str) -> String {
 
 /// Writes a value that consists of plain types and resources, or that there is none. The writer panics for other types.
 pub(super) fn to_wave(value: Option<&Val>) -> String {
-    let Some(mut value) = value.cloned() else { return "()".to_owned() };
-    label_resources(&mut value);
+    let Some(mut value) = value.map(Cow::Borrowed) else { return "()".to_owned() };
+    // A copy of a long list would double the memory of the program.
+    if has_resource(&value) {
+        label_resources(value.to_mut());
+    }
     value.to_wave().unwrap_or_else(|why| why.to_string())
+}
+
+fn has_resource(value: &Val) -> bool {
+    match value {
+        Val::List(items) | Val::Tuple(items) => items.iter().any(has_resource),
+        Val::Record(fields) => fields.iter().any(|(_, field)| has_resource(field)),
+        Val::Variant(_, Some(part)) | Val::Option(Some(part)) | Val::Result(Ok(Some(part)) | Err(Some(part))) => {
+            has_resource(part)
+        }
+        other => matches!(other, Val::Resource(_)),
+    }
 }
 
 fn label_resources(value: &mut Val) {
@@ -36,25 +53,7 @@ fn label_resources(value: &mut Val) {
     }
 }
 
-/// The same as JSON. Two different values of one plain type never have the same JSON.
+/// The same as JSON.
 pub(super) fn to_json(value: Option<&Val>) -> Value {
-    let Some(value) = value else { return Value::Null };
-    match value {
-        Val::Bool(truth) => json!(truth),
-        Val::Char(text) => json!(text),
-        Val::String(text) | Val::Enum(text) | Val::Variant(text, None) => json!(text),
-        Val::Flags(names) => json!(names),
-        Val::List(items) | Val::Tuple(items) => items.iter().map(|item| to_json(Some(item))).collect(),
-        Val::Record(fields) => fields.iter().map(|(name, value)| (name.clone(), to_json(Some(value)))).collect(),
-        Val::Variant(case, Some(payload)) => json!({ case: to_json(Some(payload)) }),
-        Val::Option(Some(inner)) if matches!(**inner, Val::Option(_)) => json!({ "some": to_json(Some(inner)) }),
-        Val::Option(inner) => to_json(inner.as_deref()),
-        Val::Result(Ok(payload)) => json!({ "ok": to_json(payload.as_deref()) }),
-        Val::Result(Err(payload)) => json!({ "err": to_json(payload.as_deref()) }),
-        // WAVE writes numbers as JSON does, except for `nan` and `inf`, which stay texts. So does the label of a resource.
-        number => {
-            let text = to_wave(Some(number));
-            text.parse().map_or(Value::String(text), Value::Number)
-        }
-    }
+    serde_json::to_value(Plugin::<AnyWorld>::plain_json(value)).unwrap_or_default()
 }

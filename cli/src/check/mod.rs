@@ -17,6 +17,7 @@ use crate::settings::Settings;
 use crate::world::WorldOptions;
 
 pub(crate) use self::stage::{StageInput, load as load_stage};
+pub(crate) use self::world::misfits;
 
 mod against;
 mod budget;

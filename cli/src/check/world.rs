@@ -32,6 +32,18 @@ pub(super) async fn check(
     Ok(())
 }
 
+/// What is wrong with the exports of a plugin. Each text continues after "it".
+pub(crate) fn misfits(platform: &World, plugin: &World) -> Vec<String> {
+    let mut found: Vec<_> = differences(platform, plugin, &[]).into_iter().map(|difference| difference.what).collect();
+    for name in platform.exports().keys().map(|key| platform.resolve.name_canonicalized_world_key(key)) {
+        // Only the first was compared, and the linker could choose another.
+        if plugin.exports().keys().filter(|key| plugin.resolve.name_canonicalized_world_key(key) == name).count() > 1 {
+            found.push(format!("exports several versions of `{name}`"));
+        }
+    }
+    found
+}
+
 /// A reason why the platform would refuse the plugin.
 #[derive(Debug)]
 struct Difference {

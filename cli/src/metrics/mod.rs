@@ -140,7 +140,7 @@ impl Endpoints {
     async fn accept(self, listener: TcpListener) {
         let mut open = VecDeque::<JoinHandle<_>>::new();
         loop {
-            let (stream, _) = next_connection(&listener).await;
+            let (stream, _) = next_connection(|| listener.accept()).await;
             open.retain(|connection| !connection.is_finished());
             // The oldest one makes room, because a probe that had to wait would get the process killed.
             if open.len() == CONNECTIONS

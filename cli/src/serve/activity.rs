@@ -12,7 +12,8 @@ use std::time::Duration;
 use http::{Request, Version};
 use http_body::{Body, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+
+use super::listener::Duplex;
 
 /// How often a connection is looked at within its time.
 const LOOKS: u32 = 10;
@@ -146,14 +147,12 @@ impl<B: Body + Unpin> Body for Watched<B> {
 
 /// A connection whose writes count as movement: a slow client can take minutes for one large part of a body.
 pub(super) struct WatchedStream {
-    stream: TcpStream,
+    stream: Box<dyn Duplex>,
     activity: Arc<Activity>,
 }
 
 impl WatchedStream {
-    pub(super) fn new(stream: TcpStream, activity: Arc<Activity>) -> Self {
-        // Without it, the progress of a slow client only shows later.
-        let _ = bellwether::system::sockets::limit_unsent_bytes(&stream);
+    pub(super) fn new(stream: Box<dyn Duplex>, activity: Arc<Activity>) -> Self {
         Self { stream, activity }
     }
 }

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use bellwether::{Runtime, Tenant};
 use futures_util::future::{join_all, select_all};
 
 use super::guest::{self, Guest};
+use super::listener::Address;
 use super::pending_encryption::{self, Served};
 use super::plan::Plan;
 use super::routes::Routes;
@@ -35,8 +35,8 @@ pub(super) struct Apps<'a> {
     settings: &'a Settings,
     options: &'a Options,
     pub(super) runtime: Runtime,
-    /// `http.listen` as it was at the start.
-    pub(super) listen: Option<SocketAddr>,
+    /// As it was at the start.
+    pub(super) listen: Address,
     fixed: FixedSettings,
     /// The same settings as the last reload has found them.
     last_read: FixedSettings,
@@ -67,6 +67,7 @@ impl<'a> Apps<'a> {
             Debugger::start(&runtime, debugging::Options::for_server())?;
         }
         let started = Self::load(settings, options, runtime, plan).await?;
+        started.0.guests.values().for_each(Guest::log_api);
         reload_metrics::start();
         Ok(started)
     }
@@ -83,7 +84,8 @@ impl<'a> Apps<'a> {
     }
 
     async fn load(settings: &'a Settings, options: &'a Options, runtime: Runtime, plan: Plan) -> Result<(Self, Routes), Failure> {
-        let (listen, fixed, http) = (plan.http.listen, plan.fixed.clone(), plan.http.clone());
+        let listen = options.listen.clone().unwrap_or_else(|| Address::of_config(&plan.http));
+        let (fixed, http) = (plan.fixed.clone(), plan.http.clone());
         let empty = Self {
             settings,
             options,
@@ -180,7 +182,7 @@ impl<'a> Apps<'a> {
             };
             guests.insert(name, Guest::prepare(planned, tenant, present, is_start, runtime, options).await?);
         }
-        let routes = Routes::new(&plan.http, &guests, runtime, options)?;
+        let routes = Routes::new(&plan.http, &guests, runtime, &self.listen, options)?;
         Ok((guests, routes))
     }
 
@@ -197,10 +199,11 @@ impl<'a> Apps<'a> {
         let mut former = std::mem::replace(&mut self.guests, guests);
         for (name, guest) in &self.guests {
             let has_build = former.get(name).is_some_and(|former| Arc::ptr_eq(former.handler(), guest.handler()));
-            if has_build {
-                former.remove(name);
+            let has_new_tokens = has_build && former.remove(name).is_some_and(|former| former.tokens() != guest.tokens());
+            if !has_build {
+                guest.log_api();
             }
-            if guest.apply_policy() || !has_build {
+            if guest.apply_policy() || !has_build || has_new_tokens {
                 changed.push(format!("the guest {name}"));
             }
         }
@@ -217,7 +220,7 @@ impl<'a> Apps<'a> {
         }
         let list = |what, all: &[String]| if all.is_empty() { String::new() } else { format!("; {what}: {}", all.join(", ")) };
         let mut http = plan.http;
-        http.listen = self.listen;
+        (http.listen, http.unix_socket) = (self.http.listen, self.http.unix_socket.clone());
         let of_http = if std::mem::replace(&mut self.http, http) == self.http { "" } else { "; [http] has changed" };
         let status =
             format!("reloaded the configuration{of_http}{}{}", list("removed", &removed), list("new or changed", &changed));

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bellwether::config::ConfiguredGuest;
+use bellwether::config::{BearerTokens, ConfiguredGuest};
 use bellwether::error::{Error, Invalid, RegistryFault};
 use bellwether::guest::Directory;
 use bellwether::oci::Reference;
@@ -18,6 +18,7 @@ use futures_util::FutureExt as _;
 
 use super::Options;
 use super::plan::PlannedGuest;
+use super::plugin::{self, ServedApi};
 use crate::failure::{Failure, status};
 use crate::{json_log, output, settings};
 
@@ -36,6 +37,8 @@ pub(super) struct Guest {
     tenant: Arc<Tenant>,
     /// Shared with the routes to it.
     handler: Arc<HttpGuest>,
+    /// `None` unless it is a plugin.
+    api: Option<Arc<ServedApi>>,
     plan: PlannedGuest,
     /// The file's version when it was last read.
     read: Version,
@@ -66,20 +69,25 @@ impl Guest {
         let manifest = component.manifest_digest();
         let known: &[_] = if is_start || present.is_some() { &policy.grant.directories } else { &[] };
         let usable = without_missing_directories(tenant.id(), &plan.policy, known);
-        let kept = present.map(Self::handler).filter(|handler| handler.digest() == component.digest()).cloned();
+        let api = api(&plan, &component, present, options).await?;
+        let has_api = |present: &&Self| match (&present.api, &api) {
+            (Some(present), Some(api)) => present.is_like(api),
+            (present, api) => present.is_none() && api.is_none(),
+        };
+        let kept = present.filter(has_api).map(Self::handler).filter(|handler| handler.digest() == component.digest()).cloned();
         if let Some(handler) = kept.clone().filter(|_| plan.policy == *policy) {
-            return Ok(Self { tenant, handler, plan, read, manifest });
+            return Ok(Self { tenant, handler, api, plan, read, manifest });
         }
         tenant.check_policy(&usable).map_err(|why| refused_setting(&plan, why))?;
         // The build has to start within its new limits, which its own tenant does not have yet. This also keeps its code compiled.
-        let _tried = try_start(tenant.id(), usable, component.clone(), runtime)
+        let _tried = try_start(tenant.id(), usable, api.as_deref(), component.clone(), runtime)
             .await
-            .map_err(|why| of_guest(plan.configured.as_ref(), why))?;
+            .map_err(|why| of_guest(plan.configured.as_ref(), with_remedy(why, api.is_none(), &component)))?;
         let handler = match kept {
             Some(handler) => handler,
-            None => load_handler(&tenant, &plan, ComponentSource::from(component).without_trial_start(), options).await?,
+            None => load_handler(&tenant, &plan, api.as_deref(), component, options).await?,
         };
-        Ok(Self { tenant, handler, plan, read, manifest })
+        Ok(Self { tenant, handler, api, plan, read, manifest })
     }
 
     /// False if its tenant has that policy already. Its idle instances then stay.
@@ -104,6 +112,18 @@ impl Guest {
         &self.handler
     }
 
+    pub(super) fn api(&self) -> Option<&Arc<ServedApi>> {
+        self.api.as_ref()
+    }
+
+    pub(super) fn log_api(&self) {
+        self.api.iter().for_each(|api| api.log(&self.plan));
+    }
+
+    pub(super) fn tokens(&self) -> Option<&BearerTokens> {
+        self.plan.tokens.as_ref()
+    }
+
     /// Whether its last request has ended, and no route can give it another.
     pub(super) fn is_unused(&self) -> bool {
         Arc::strong_count(&self.handler) == 1 && self.handler.wait_idle().now_or_never().is_some()
@@ -114,7 +134,7 @@ impl Guest {
         match self.plan.file.to_string_lossy().parse::<Reference>() {
             Ok(reference) if reference.is_pinned() || self.plan.is_pinned => std::future::pending().await,
             Ok(reference) => Box::pin(self.watch_registry(&reference, runtime)).await,
-            Err(_) => self.watch_file().await,
+            Err(_) => self.watch_file(runtime).await,
         }
     }
 
@@ -146,7 +166,7 @@ impl Guest {
         let manifest = fetched.as_ref().map_or(Some(manifest), FetchedComponent::manifest_digest);
         match fetched {
             Ok(component) if component.digest() == self.handler.digest() => {}
-            Ok(component) => self.report(self.handler.replace_async(component).await),
+            Ok(component) => self.report(self.replace(component).await),
             Err(why) => match why.registry().map(|error| &error.why) {
                 Some(RegistryFault::NoComponent(_) | RegistryFault::TooLarge { .. }) => self.report(Err(why)),
                 _ => return Err(why),
@@ -163,6 +183,13 @@ impl Guest {
         }
     }
 
+    async fn replace(&self, component: FetchedComponent) -> Result<(), Error> {
+        match &self.api {
+            Some(api) => Box::pin(api.replace(&self.plan, &self.handler, component)).await,
+            None => self.handler.replace_async(component).await,
+        }
+    }
+
     fn report(&self, replaced: Result<(), Error>) {
         match replaced {
             Ok(()) => output::note(&format!("loaded {} again", self.plan.file.display())),
@@ -170,7 +197,7 @@ impl Guest {
         }
     }
 
-    async fn watch_file(&mut self) -> Infallible {
+    async fn watch_file(&mut self, runtime: &Runtime) -> Infallible {
         loop {
             tokio::time::sleep(WATCH).await;
             self.wait_for_directories().await;
@@ -183,10 +210,40 @@ impl Guest {
             if version(&self.plan.file) != now {
                 continue;
             }
-            self.report(self.handler.replace_async(self.plan.source.clone()).await);
+            self.report(async { self.replace(runtime.fetch(self.plan.source.clone()).await?).await }.await);
             self.read = now;
         }
     }
+}
+
+/// The API of a guest that is served as a plugin. Without a route that says so, a guest stays what it was at the start.
+async fn api(
+    plan: &PlannedGuest,
+    component: &FetchedComponent,
+    present: Option<&Guest>,
+    options: &Options,
+) -> Result<Option<Arc<ServedApi>>, Failure> {
+    let is_plugin = plan.is_plugin.or(present.map(|it| it.api.is_some())).unwrap_or_else(|| plugin::is_plugin(component));
+    if !is_plugin && plan.world.is_some() {
+        let why = format!("{} has a world, which is only for a plugin: give its route `plugin = true`", plan.file.display());
+        return Err(Failure::new(status::CONFIG, why));
+    }
+    if is_plugin && options.http_cache.is_some() {
+        return Err(Failure::usage("--http-cache keeps no result of a plugin: leave it out, and cache inside the plugin"));
+    }
+    let api = if is_plugin { Some(ServedApi::new(plan, component).await) } else { None };
+    api.transpose().map_err(|why| of_guest(plan.configured.as_ref(), why))
+}
+
+/// Says how to serve a plugin that was refused as a handler.
+fn with_remedy(mut error: Error, is_handler: bool, component: &FetchedComponent) -> Error {
+    if let Error::Invalid(Invalid::Component { why, .. }) = &mut error
+        && is_handler
+        && plugin::is_plugin(component)
+    {
+        why.push_str(". To offer its functions as JSON, give it a route with `plugin = true`");
+    }
+    error
 }
 
 pub(super) fn add_tenant(plan: &PlannedGuest, runtime: &Runtime) -> Result<Tenant, Error> {
@@ -211,9 +268,15 @@ fn is_missing(directory: &Directory) -> bool {
 
 /// Starts a build once within the planned limits. A load would accept it untried while all instances are in use, and a replacement
 /// does not.
-async fn try_start(name: &str, policy: GuestPolicy, component: FetchedComponent, runtime: &Runtime) -> Result<HttpGuest, Error> {
+async fn try_start(
+    name: &str,
+    policy: GuestPolicy,
+    api: Option<&ServedApi>,
+    component: FetchedComponent,
+    runtime: &Runtime,
+) -> Result<HttpGuest, Error> {
     let tenant = runtime.unlisted_tenant(name, policy)?;
-    let handler = tenant.load_http(ComponentSource::from(component.clone()).without_trial_start()).await?;
+    let handler = load_untried(&tenant, api, component.clone()).await?;
     handler.replace_async(component).await?;
     Ok(handler)
 }
@@ -227,10 +290,19 @@ pub(super) fn of_guest(guest: Option<&ConfiguredGuest>, why: Error) -> Failure {
     }
 }
 
+async fn load_untried(tenant: &Tenant, api: Option<&ServedApi>, component: FetchedComponent) -> Result<HttpGuest, Error> {
+    let source = ComponentSource::from(component).without_trial_start();
+    match api {
+        Some(api) => Box::pin(api.load(tenant, source)).await,
+        None => tenant.load_http(source).await,
+    }
+}
+
 async fn load_handler(
     tenant: &Tenant,
     plan: &PlannedGuest,
-    source: ComponentSource,
+    api: Option<&ServedApi>,
+    component: FetchedComponent,
     options: &Options,
 ) -> Result<Arc<HttpGuest>, Failure> {
     let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
@@ -241,7 +313,7 @@ async fn load_handler(
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         run.stdout(stderr()).stderr(stderr())
     };
-    Ok(Arc::new(tenant.load_http(source).await?.with_settings(run).with_wording(super::wording::WORDING).inline()))
+    Ok(Arc::new(load_untried(tenant, api, component).await?.with_settings(run).with_wording(super::wording::WORDING).inline()))
 }
 
 /// A tenant keeps its prefix. The rest of the file may rely on the new one, so none of it can be applied.

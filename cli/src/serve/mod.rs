@@ -1,6 +1,5 @@
-//! `bellwether serve`: an HTTP server whose handlers are guests.
+//! `bellwether serve`: an HTTP server whose handlers and plugins are guests.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,21 +7,22 @@ use bellwether::config::TrustedProxy;
 use bellwether::runtime::ComponentDigest;
 use clap::Args;
 use rustix::process::Signal;
-use tokio::net::TcpListener;
 
 use self::apps::Apps;
 pub(crate) use self::check::check_config;
+use self::listener::{Address, Listener};
 use self::server::Server;
 use crate::failure::Failure;
 use crate::http_cache::CacheOptions;
-use crate::listen::{address, bind};
 use crate::metrics::Metrics;
 use crate::rights::Rights;
 use crate::settings::Settings;
 use crate::signals::Signals;
 use crate::stages::Stages;
+use crate::world::WorldOptions;
 use crate::{output, time};
 
+mod access;
 mod access_log;
 mod activity;
 mod apps;
@@ -30,8 +30,10 @@ mod capacity;
 mod check;
 mod forwarded;
 mod guest;
+mod listener;
 mod pending_encryption;
 mod plan;
+mod plugin;
 mod reload_metrics;
 mod request_metrics;
 mod request_record;
@@ -39,12 +41,15 @@ mod request_trace;
 mod routes;
 mod server;
 mod systemd;
+mod unread_body;
 mod wording;
 
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
 ///
-/// A component exports `wasi:http/handler` of WASI 0.3 or `wasi:http/incoming-handler` of WASI 0.2. Each request has an instance of its own,
-/// unless you give --reuse. Its locks are released when it ends. What guests print goes to stderr as whole lines.
+/// A handler exports `wasi:http/handler` of WASI 0.3 or `wasi:http/incoming-handler` of WASI 0.2. A plugin's functions are called with
+/// `POST /FUNCTION` and JSON, as `/openapi.json` describes them.
+///
+/// Each request has an instance of its own, unless you give --reuse. Its locks are released when it ends. What guests print goes to stderr as whole lines.
 ///
 /// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. Each is a tenant: its lines begin
 /// with `[NAME]`, and a request that its quotas refuse gets the status 429.
@@ -54,7 +59,8 @@ mod wording;
 ///
 /// Traces are exported if `OTEL_EXPORTER_OTLP_ENDPOINT` names a collector.
 #[derive(Debug, Default, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, mut_arg("world", |world| world.requires("component")))]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(crate) struct Options {
     /// The component: a .wasm file, a reference (`oci://REGISTRY/NAME:TAG`), or the name of a guest in the configuration.
     component: Option<PathBuf>,
@@ -63,9 +69,20 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIGEST", requires = "component")]
     sha256: Option<ComponentDigest>,
 
-    /// The address to listen on. By default 127.0.0.1:8080.
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
-    listen: Option<SocketAddr>,
+    /// The address to listen on, or `unix:PATH` for a Unix socket. By default 127.0.0.1:8080.
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse)]
+    listen: Option<Address>,
+
+    /// Answers only clients that send a token of this file as `Authorization: Bearer TOKEN`. Each line has one token, and SIGHUP reads them again.
+    #[arg(long, value_name = "FILE", requires = "component")]
+    token_file: Option<PathBuf>,
+
+    /// Serves plugins without a token beyond loopback.
+    #[arg(long)]
+    allow_anonymous: bool,
+
+    #[command(flatten)]
+    world: WorldOptions,
 
     /// Loads components again when their files change, or their tags in a registry. Requests that have begun end with the old ones, and responses in the HTTP cache stay there
     /// until they expire.
@@ -80,7 +97,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "CACHE", requires = "component")]
     http_cache: Option<String>,
 
-    /// How long a handler can take until its response begins, from the last part of the request that it has read. By default 30s.
+    /// How long a call of a plugin can take, or a handler until its response begins, from the last part of the request that it has read. By default 30s.
     /// In overload, a request that would miss it gets 503.
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero)]
     timeout: Option<Duration>,
@@ -140,11 +157,9 @@ Examples:
   bellwether serve app.wasm --disconnect-grace 10s   a handler can finish after its client has left
   bellwether serve app.wasm --reuse 1000             an instance serves up to 1000 requests
   bellwether serve app.wasm --watch --access-log
+  bellwether serve tickets.wasm                      then: curl localhost:8080/sell --json '{\"show\": \"Hamlet\"}'
   bellwether serve shop --config bellwether.toml     as [guests.shop] says
   bellwether serve --config bellwether.toml          all guests that [http] names";
-
-/// Where to listen if nothing else is said.
-const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 
 /// How long requests can take after the program was asked to end.
 const GRACE: Duration = Duration::from_secs(30);
@@ -161,14 +176,13 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
         started = Apps::start(settings, options) => started?,
         signal = signals.next() => return Ok(crate::signals::exit_status(signal.as_raw())),
     };
-    let listen = options.listen.or(apps.listen).unwrap_or(LISTEN);
+    let listen = &apps.listen;
     let cannot = |why: std::io::Error| {
         Failure::system(&format!("cannot listen on {listen}"), &format!("{why}: give --listen another address"))
     };
-    let listener = bind(listen).and_then(TcpListener::from_std).map_err(cannot)?;
-    let address = listener.local_addr().map_err(cannot)?;
+    let listener = Listener::bind(listen).map_err(cannot)?;
+    let status = format!("listening on {}", listener.url().map_err(cannot)?);
     let server = Server::start(listener, connections, routes, readiness, options);
-    let status = format!("listening on http://{address}");
     output::note(&status);
     tokio::spawn(apps.runtime.report_keys());
     systemd::ready(&status);

@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use bellwether::config::{Config, ConfiguredGuest, FixedSettings, HttpConfig, HttpRoute};
+use bellwether::config::{BearerTokens, Config, ConfiguredGuest, FixedSettings, HttpConfig, HttpRoute};
 use bellwether::oci::Registries;
 use bellwether::runtime::{CallLimits, ComponentSource, GuestPolicy};
 
 use super::{Options, capacity};
 use crate::failure::Failure;
 use crate::settings::{self, Settings};
+use crate::world::World;
 use crate::{output, registries, run};
 
 pub(super) struct Plan {
@@ -29,6 +31,11 @@ pub(super) struct PlannedGuest {
     pub(super) is_pinned: bool,
     pub(super) registries: Registries,
     pub(super) policy: GuestPolicy,
+    /// `None` if no route says it. The component of the start then decides.
+    pub(super) is_plugin: Option<bool>,
+    /// The world of the platform, which a plugin has to fit.
+    pub(super) world: Option<Arc<World>>,
+    pub(super) tokens: Option<BearerTokens>,
 }
 
 impl Plan {
@@ -57,9 +64,17 @@ impl Plan {
             let limits = with_http_limits(policy.get_call_limits(), &http, options).http_concurrency(concurrency);
             let reuse = options.reuse.unwrap_or(policy.reuse);
             let policy = options.rights.extend(policy).call_limits(limits).reuse(reuse);
+            let world = options.world.or_of(configured.as_ref())?.map(Arc::new);
+            let route = config.and_then(|config| config.http().routes.iter().find(|route| route.guest() == name));
+            let is_plugin = route.map(HttpRoute::is_plugin).or(world.as_ref().map(|_| true));
+            let tokens = match (&options.token_file, &configured) {
+                (Some(file), _) => Some(BearerTokens::read(file)?),
+                (None, guest) => guest.as_ref().map(ConfiguredGuest::tokens).transpose()?.flatten(),
+            };
+            let registries = registries.clone();
             guests.insert(
                 name.to_owned(),
-                PlannedGuest { configured, file, source, is_pinned, registries: registries.clone(), policy },
+                PlannedGuest { configured, file, source, is_pinned, registries, policy, is_plugin, world, tokens },
             );
         }
         Ok(Self { http, guests, fixed: config.map(Config::fixed_settings).cloned().unwrap_or_default() })

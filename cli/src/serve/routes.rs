@@ -8,12 +8,18 @@ use bellwether::Runtime;
 use bellwether::config::{HttpConfig, HttpRoute, TrustedProxy};
 use bellwether::http_cache::HttpCache;
 use bellwether::runtime::HttpGuest;
-use http::{Request, header};
+use http::{HeaderValue, Method, Request, Response, header};
+use http_body_util::{BodyExt as _, Full};
+use serde_json::json;
 use tower_layer::Layer as _;
 
 use super::Options;
+use super::access::Access;
 use super::guest::Guest;
-use crate::failure::Failure;
+use super::listener::Address;
+use super::plugin::ServedApi;
+use super::request_record::AnyBody;
+use crate::failure::{Failure, status};
 use crate::metrics::Digests;
 
 /// How long a client can stand still, if nothing else is said.
@@ -37,6 +43,34 @@ pub(super) struct App {
     pub(super) guest: Arc<HttpGuest>,
     /// The same behind a cache of responses.
     pub(super) cached: Option<HttpCache<HttpGuest>>,
+    access: Access,
+    /// `None` for a handler.
+    api: Option<Arc<ServedApi>>,
+}
+
+impl App {
+    pub(super) fn is_plugin(&self) -> bool {
+        self.api.is_some()
+    }
+
+    /// The response to a request that does not reach the guest: a refusal, or a plugin's document. Any other request is readied for
+    /// the guest. The response is boxed, because each request would copy its room.
+    pub(super) fn own_answer<B>(&self, request: &mut Request<B>) -> Option<Box<Response<AnyBody>>> {
+        if let Some(refusal) = self.access.refusal(request) {
+            return Some(Box::new(refusal.map(|body| body.map_err(Into::into).boxed_unsync())));
+        }
+        let api = self.api.as_ref()?;
+        // A plugin's functions are at the root of its route.
+        *request.uri_mut() = self.route.rest_of(request.uri().path()).parse().unwrap_or_default();
+        if !matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().path() != "/openapi.json" {
+            return None;
+        }
+        let security = if matches!(self.access, Access::Token(_)) { json!([{ "token": [] }]) } else { json!([]) };
+        let document = Full::from(api.present().document(&self.path, security).to_string());
+        let mut response = Response::new(document.map_err(|never| match never {}).boxed_unsync());
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        Some(Box::new(response))
+    }
 }
 
 impl Routes {
@@ -44,15 +78,18 @@ impl Routes {
         config: &HttpConfig,
         guests: &BTreeMap<String, Guest>,
         runtime: &Runtime,
+        listen: &Address,
         options: &Options,
     ) -> Result<Self, Failure> {
         let mut apps = Vec::new();
         for route in &config.routes {
-            let Some(guest) = guests.get(route.guest()).map(Guest::handler) else { continue };
+            let Some(served) = guests.get(route.guest()) else { continue };
+            let (guest, api) = (served.handler(), served.api().cloned());
+            let access = access(served, route, listen, options.allow_anonymous || config.allow_anonymous)?;
             let open = |name| options.cache.open(&guest.policy().route_caches(&runtime.caches()), config, name);
             let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(HttpGuest::clone(guest)));
             let (name, guest) = (route.guest().into(), Arc::clone(guest));
-            apps.push(Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached }));
+            apps.push(Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached, access, api }));
         }
         Ok(Self {
             apps,
@@ -68,10 +105,34 @@ impl Routes {
 
     /// The guest that answers this request.
     pub(super) fn find<B>(&self, request: &Request<B>) -> Option<&Arc<App>> {
-        let header = || request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-        let host = request.uri().authority().map(http::uri::Authority::as_str).or_else(header).unwrap_or_default();
-        let path = request.uri().path();
+        let (host, path) = (host_of(request), request.uri().path());
         let matching = self.apps.iter().filter_map(|app| Some((app.route.matches(host, path)?, app)));
         matching.max_by_key(|(rank, _)| *rank).map(|(_, app)| app)
     }
+}
+
+/// The host that a request is for, with its port if it has one.
+pub(super) fn host_of<B>(request: &Request<B>) -> &str {
+    let header = || request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+    request.uri().authority().map(http::uri::Authority::as_str).or_else(header).unwrap_or_default()
+}
+
+fn access(guest: &Guest, route: &HttpRoute, listen: &Address, allows_anonymous: bool) -> Result<Access, Failure> {
+    Ok(match (guest.tokens(), listen) {
+        (Some(tokens), _) => Access::Token(tokens.clone()),
+        (None, _) if guest.api().is_none() => Access::Everybody,
+        (None, Address::Tcp(address)) if address.ip().to_canonical().is_loopback() => {
+            Access::NoBrowser { needs_local_host: !route.has_host() }
+        }
+        (None, Address::Tcp(address)) if !allows_anonymous => {
+            let why = format!(
+                "everybody who reaches {address} could call the plugin {}: give it a token with --token-file or the guest's `token`, \
+                 or allow that with --allow-anonymous or `allow_anonymous` under [http]",
+                route.guest()
+            );
+            return Err(Failure::new(status::CONFIG, why));
+        }
+        // Clients on other machines use names, and no browser reaches a Unix socket.
+        (None, _) => Access::NoBrowser { needs_local_host: false },
+    })
 }

@@ -1,7 +1,6 @@
 //! The connections of clients.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -11,7 +10,6 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tower_service::Service as _;
 use tracing::Instrument as _;
@@ -19,14 +17,12 @@ use tracing::Instrument as _;
 use super::access_log::AccessLog;
 use super::activity::{Activity, Watched, WatchedStream};
 use super::forwarded::Peer;
+use super::listener::{Accepted, Listener};
 use super::request_record::{AnyBody, RecordedBody, RequestRecord};
 use super::routes::Routes;
+use super::unread_body::RequestBody;
 use super::{Options, request_metrics, request_trace};
-use crate::listen::next_connection;
 use crate::metrics::Readiness;
-
-/// The longest queue of a listener on Linux, unless the system is set otherwise.
-const BACKLOG: usize = 4096;
 
 pub(super) struct Server {
     routes: RwLock<Arc<Routes>>,
@@ -48,7 +44,7 @@ struct Connection {
 impl Server {
     /// Turns ready, and has at most this many connections at once. Further clients wait in the system's queue.
     pub(super) fn start(
-        listener: TcpListener,
+        listener: Listener,
         connections: usize,
         routes: Routes,
         readiness: Readiness,
@@ -99,27 +95,25 @@ impl Server {
         self.draining.closed().await;
     }
 
-    async fn accept(self: Arc<Self>, listener: TcpListener, connections: usize, mut draining: watch::Receiver<Option<Duration>>) {
+    async fn accept(self: Arc<Self>, listener: Listener, connections: usize, mut draining: watch::Receiver<Option<Duration>>) {
         let places = Arc::new(Semaphore::new(connections));
         loop {
-            let next = async { (Arc::clone(&places).acquire_owned().await.ok(), next_connection(&listener).await) };
+            let next = async { (Arc::clone(&places).acquire_owned().await.ok(), listener.next().await) };
             tokio::select! {
                 biased;
                 _ = linger(&mut draining) => break,
-                (place, (stream, client)) = next => self.serve(stream, client, place),
+                (place, accepted) = next => self.serve(accepted, place),
             }
         }
-        let queued = close(listener);
+        let queued = listener.close();
         // Not sooner: clients whose connections are closed would open new ones just while the listener closes.
         self.leave();
-        for (stream, client) in queued {
-            self.serve(stream, client, None);
+        for accepted in queued {
+            self.serve(accepted, None);
         }
     }
 
-    fn serve(self: &Arc<Self>, stream: TcpStream, client: SocketAddr, place: Option<OwnedSemaphorePermit>) {
-        // Responses are written whole, so there is nothing to wait for.
-        let _ = stream.set_nodelay(true);
+    fn serve(self: &Arc<Self>, (stream, client): Accepted, place: Option<OwnedSemaphorePermit>) {
         let (activity, idle_timeout) = (Arc::<Activity>::default(), self.routes().idle_timeout);
         let connection =
             Arc::new(Connection { server: Arc::clone(self), peer: Peer::new(client), activity: Arc::clone(&activity) });
@@ -154,16 +148,6 @@ async fn linger(draining: &mut watch::Receiver<Option<Duration>>) -> Duration {
     draining.wait_for(Option::is_some).await.ok().and_then(|linger| *linger).unwrap_or_default()
 }
 
-/// Closes a listener, and returns the connections that waited in its queue. The system would reset them, although their clients
-/// may have sent requests.
-fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
-    let Ok(listener) = listener.into_std() else { return Vec::new() };
-    let queued: Vec<_> = std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG).collect();
-    drop(listener);
-    let of_tokio = |stream: std::net::TcpStream| stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
-    queued.into_iter().filter_map(|(stream, client)| Some((of_tokio(stream).ok()?, client))).collect()
-}
-
 type Answer = Response<Watched<RecordedBody>>;
 
 impl Connection {
@@ -179,11 +163,14 @@ impl Connection {
             let guest = app.as_ref().map(|app| Arc::clone(&app.name)).unwrap_or_default();
             Box::new(RequestRecord::new(guest, log, span.clone(), Arc::clone(&self.activity)))
         });
-        let (request, watch) = self.activity.begin(request);
+        let is_plugin = app.as_ref().is_some_and(|app| app.is_plugin());
+        let own_answer = app.as_ref().and_then(|app| app.own_answer(&mut request));
+        let (request, watch) = self.activity.begin(request.map(|body| RequestBody::new(body, is_plugin)));
         async move {
-            let mut response = match &app {
-                None => no_route(),
-                Some(app) => match &app.cached {
+            let mut response = match (&app, own_answer) {
+                (_, Some(response)) => *response,
+                (None, _) => no_route(),
+                (Some(app), None) => match &app.cached {
                     None => {
                         // Boxed, because it is large, and each hit of a cache would copy it too.
                         let response = Box::pin(app.guest.handle(request)).instrument(span.clone()).await;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use bellwether::config::ConfiguredGuest;
 use clap::Args;
 use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
 use wit_bindgen_core::wit_parser::{PackageName, Resolve, SourceMap, UnresolvedPackageGroup};
@@ -13,7 +14,7 @@ use crate::failure::{Failure, status};
 use crate::wit;
 
 /// The options that name a world.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct WorldOptions {
     /// The world of the platform: a .wit file, the folder of a package, or a binary package. Other packages that it uses are in `deps` beside its files.
     /// Those of bellwether need not be there.
@@ -40,6 +41,20 @@ pub(crate) struct WitFiles {
 pub(crate) type Package = Vec<(PathBuf, String)>;
 
 impl WorldOptions {
+    /// The world of these options, or else that of a guest in the configuration.
+    ///
+    /// # Errors
+    /// As [`WorldOptions::read`].
+    pub(crate) fn or_of(&self, guest: Option<&ConfiguredGuest>) -> Result<Option<World>, Failure> {
+        let Some((guest, (path, name))) = guest.and_then(|it| Some((it, it.world()?))).filter(|_| self.world.is_none()) else {
+            return Ok(self.read(false)?.map(|(world, _)| world));
+        };
+        Self { world: Some(path.to_owned()), world_name: name.map(str::to_owned) }.or_of(None).map_err(|why| {
+            let why = why.to_string().replace("--world-name", "`world_name`").replace("--world", "`world`");
+            Failure::new(status::CONFIG, format!("`guests.{}.world`: {why}", guest.name()))
+        })
+    }
+
     /// `None` without the option. `unstable` says whether items with `@unstable` count: `bindgen!` has them, the tools for guests do not.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ use super::*;
 use crate::support::{PROGRAM, has};
 
 mod decisions;
+mod plugins;
 
 /// A server in a folder with `app.wasm` and its configuration.
 struct Reloading {

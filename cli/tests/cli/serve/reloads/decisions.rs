@@ -174,10 +174,10 @@ const VALUES: &[(&str, &str)] = &[
     ("7", "calls reuse cores requests_at_once concurrency instances jitter refresh_ahead max_batch capacity count tenants"),
     ("77777", "lock_names resources table"),
     ("true", "network write near fresh shared lazy plain_http trap_unknown_imports optional_compression fill_in_background"),
-    ("true", "maps wide_arithmetic"),
+    ("true", "maps wide_arithmetic allow_anonymous plugin"),
     ("false", "cache_status client_refresh compute_without_store replace_unreadable"),
     ("'b'", "cache guest host name format holder prefix user sentinel_user version directory url_env"),
-    ("'b'", "password_env password_file sentinel_password_env sentinel_password_file key_file key_env"),
+    ("'b'", "password_env password_file sentinel_password_env sentinel_password_file key_file key_env token world world_name"),
     ("'read'", "plain_entries"),
     ("['b:']", "caches locks lock_classes ignore_parameters in_metrics password_command sentinel_password_command key_prefixes"),
     ("[]", "pin reads_compressors reads_serializers"),
@@ -211,6 +211,7 @@ fn edit(config: &mut toml::Table, setting: &str) {
         ("lock_store", field) if field != "url_env" => "url = 'memory:'",
         ("registries", "user") => "password_env = 'B'",
         ("registries", "password_env" | "password_file") => "user = 'b'",
+        (_, "world_name") => "world = 'b'",
         (_, "plain_entries") => "key_env = 'B'",
         ("rate", _) => "count = 1\nperiod = '1s'",
         (_, "key_prefixes" | "optional_compression") => "envelope = 'none'\nidentity = 'none'",
@@ -264,6 +265,10 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
         let restart = notes.lines().find_map(|line| line.strip_prefix("bellwether: these settings need a restart: "));
         let is_noticed = match (setting.as_str(), applied) {
             ("guests.a.prefix", _) => notes.contains("`guests.a.prefix` needs a restart"),
+            // A handler is no plugin, and only a guest with a name has these.
+            ("http.route.plugin", _) => notes.contains("is no plugin"),
+            ("guests.a.world" | "guests.a.world_name", _) => notes.contains("`guests.a.world`"),
+            ("guest.token" | "guest.world" | "guest.world_name", _) => notes.contains("is for a guest with a name"),
             _ if setting.contains(".encryption.") => notes.contains(".encryption` needs a restart"),
             ("guests.a.sha256" | "stage.sha256", _) => notes.contains("has the sha256"),
             ("stage.settings", _) => notes.contains("nothing has changed") && notes.contains("settings"),

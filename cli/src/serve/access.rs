@@ -1,0 +1,57 @@
+//! Who may call a guest.
+
+use std::net::IpAddr;
+
+use bellwether::config::BearerTokens;
+use bellwether::runtime::{ResponseBody, problem_response};
+use http::uri::Authority;
+use http::{HeaderValue, Request, Response, StatusCode, header};
+
+/// What a route asks of its clients.
+pub(super) enum Access {
+    /// A handler decides by itself.
+    Everybody,
+    Token(BearerTokens),
+    /// For a plugin without a token. A browser can reach loopback for any page that its user opens.
+    NoBrowser {
+        /// Whether the host has to be one that no page can own. A page could let its own name resolve to this machine.
+        needs_local_host: bool,
+    },
+}
+
+impl Access {
+    /// The response to a request that may not pass. The token of one that may is removed, so that the guest never learns it.
+    pub(super) fn refusal<B>(&self, request: &mut Request<B>) -> Option<Response<ResponseBody>> {
+        match self {
+            Self::Everybody => None,
+            Self::Token(tokens) => {
+                let given = request.headers_mut().remove(header::AUTHORIZATION);
+                if given.as_ref().and_then(bearer_token).is_some_and(|token| tokens.contain(token)) {
+                    return None;
+                }
+                let mut response = problem_response(StatusCode::UNAUTHORIZED, "send this guest's token as `Authorization: Bearer TOKEN`");
+                response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+                Some(response)
+            }
+            Self::NoBrowser { .. } if request.headers().contains_key(header::ORIGIN) => {
+                Some(problem_response(StatusCode::FORBIDDEN, "a web page cannot call a plugin that has no token"))
+            }
+            Self::NoBrowser { needs_local_host } => (*needs_local_host && !is_local(super::routes::host_of(request))).then(|| {
+                let why = "without a token, the host has to be localhost or an IP address: give the guest a token, or its route this `host`";
+                problem_response(StatusCode::FORBIDDEN, why)
+            }),
+        }
+    }
+}
+
+fn bearer_token(header: &HeaderValue) -> Option<&[u8]> {
+    let (scheme, token) = header.as_bytes().split_at_checked("Bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"Bearer ").then_some(token.trim_ascii())
+}
+
+fn is_local(host: &str) -> bool {
+    host.parse::<Authority>().is_ok_and(|authority| {
+        let name = authority.host().trim_end_matches('.');
+        name.eq_ignore_ascii_case("localhost") || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+    })
+}
