@@ -63,6 +63,7 @@ pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
         let _there = shell.push_dir(PYTHON_SDK);
         let sources = [
             ".",
+            "../../tests/bench/sidecar",
             "../../tests/languages",
             "../../tests/packages",
             "../../tests/requests",
