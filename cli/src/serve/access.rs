@@ -55,3 +55,18 @@ fn is_local(host: &str) -> bool {
         name.eq_ignore_ascii_case("localhost") || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
     })
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_of_a_client_does_not_reach_the_guest() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "secret\n").unwrap();
+        let mut request = Request::get("/").header(header::AUTHORIZATION, "bearer  secret").body(()).unwrap();
+        assert!(Access::Token(BearerTokens::read(file.path()).unwrap()).refusal(&mut request).is_none());
+        assert!(request.headers().is_empty());
+    }
+}
