@@ -44,7 +44,8 @@ async fn local_handoff_with_a_late_reply_is_confirmed() {
     let (store, locks) = setup();
     let holder = lock(&locks).try_acquire().await.unwrap().unwrap();
     let waiter = waits(lock(&locks)).await;
-    store.fail(Op::Release, Fault::Late(SECOND), 1);
+    // From a second on, the waiter may poll, and confirm its lock before the reply comes.
+    store.fail(Op::Release, Fault::Late(SECOND / 2), 1);
     holder.release().await.unwrap();
     let _guard = waiter.await.unwrap();
     assert_eq!((store.calls(Op::Renew), lease_left(&store).await), (1, 30 * SECOND));
