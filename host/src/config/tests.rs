@@ -462,7 +462,10 @@ fn config_schema_has_the_settings_of_the_parser() {
     }
     let unnamed = names("/properties/guest/properties");
     let of_name = names("/properties/guests/additionalProperties/properties");
-    assert_eq!(of_name.difference(&unnamed).collect::<Vec<_>>(), ["component", "prefix", "sha256"]);
+    assert_eq!(
+        of_name.difference(&unnamed).collect::<Vec<_>>(),
+        ["component", "prefix", "sha256", "token", "world", "world_name"]
+    );
     let described = schema.pointer("/properties/guest/properties/memory").unwrap();
     assert_eq!(
         described["description"],

@@ -265,10 +265,9 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
         let restart = notes.lines().find_map(|line| line.strip_prefix("bellwether: these settings need a restart: "));
         let is_noticed = match (setting.as_str(), applied) {
             ("guests.a.prefix", _) => notes.contains("`guests.a.prefix` needs a restart"),
-            // A handler is no plugin, and only a guest with a name has these.
+            // A handler is no plugin, and the file of the world is missing.
             ("http.route.plugin", _) => notes.contains("is no plugin"),
             ("guests.a.world" | "guests.a.world_name", _) => notes.contains("`guests.a.world`"),
-            ("guest.token" | "guest.world" | "guest.world_name", _) => notes.contains("is for a guest with a name"),
             _ if setting.contains(".encryption.") => notes.contains(".encryption` needs a restart"),
             ("guests.a.sha256" | "stage.sha256", _) => notes.contains("has the sha256"),
             ("stage.settings", _) => notes.contains("nothing has changed") && notes.contains("settings"),
