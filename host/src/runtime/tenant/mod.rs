@@ -363,7 +363,6 @@ impl Tenant {
     }
 
     /// The limits of that policy, for callers that need not keep it.
-    #[cfg(feature = "http")]
     pub(super) fn call_limits(&self) -> super::CallLimits {
         crate::guest::PolicySource::limits(&*self.live_policy)
     }
