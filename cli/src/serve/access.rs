@@ -2,10 +2,14 @@
 
 use std::net::IpAddr;
 
-use bellwether::config::BearerTokens;
+use bellwether::config::{BearerTokens, HttpRoute};
 use bellwether::runtime::{ResponseBody, problem_response};
 use http::uri::Authority;
 use http::{HeaderValue, Request, Response, StatusCode, header};
+
+use super::guest::Guest;
+use super::listener::Address;
+use crate::failure::{Failure, status};
 
 /// What a route asks of its clients.
 pub(super) enum Access {
@@ -20,6 +24,27 @@ pub(super) enum Access {
 }
 
 impl Access {
+    /// Refuses a plugin that everybody could call, unless the operator allows that.
+    pub(super) fn of_route(guest: &Guest, route: &HttpRoute, listen: &Address, allows_anonymous: bool) -> Result<Self, Failure> {
+        Ok(match (guest.tokens(), listen) {
+            (Some(tokens), _) => Self::Token(tokens.clone()),
+            (None, _) if guest.api().is_none() => Self::Everybody,
+            (None, Address::Tcp(address)) if address.ip().to_canonical().is_loopback() => {
+                Self::NoBrowser { needs_local_host: !route.has_host() }
+            }
+            (None, Address::Tcp(address)) if !allows_anonymous => {
+                let why = format!(
+                    "everybody who reaches {address} could call the plugin {}: give it a token with --token-file or the guest's `token`, \
+                     or allow that with --allow-anonymous or `allow_anonymous` under [http]",
+                    route.guest()
+                );
+                return Err(Failure::new(status::CONFIG, why));
+            }
+            // Clients on other machines use names, and no browser reaches a Unix socket.
+            (None, _) => Self::NoBrowser { needs_local_host: false },
+        })
+    }
+
     /// The response to a request that may not pass. The token of one that may is removed, so that the guest never learns it.
     pub(super) fn refusal<B>(&self, request: &mut Request<B>) -> Option<Response<ResponseBody>> {
         match self {

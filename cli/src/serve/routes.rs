@@ -19,7 +19,7 @@ use super::guest::Guest;
 use super::listener::Address;
 use super::plugin::ServedApi;
 use super::request_record::AnyBody;
-use crate::failure::{Failure, status};
+use crate::failure::Failure;
 use crate::metrics::Digests;
 
 /// How long a client can stand still, if nothing else is said.
@@ -85,7 +85,7 @@ impl Routes {
         for route in &config.routes {
             let Some(served) = guests.get(route.guest()) else { continue };
             let (guest, api) = (served.handler(), served.api().cloned());
-            let access = access(served, route, listen, options.allow_anonymous || config.allow_anonymous)?;
+            let access = Access::of_route(served, route, listen, options.allow_anonymous || config.allow_anonymous)?;
             let open = |name| options.cache.open(&guest.policy().route_caches(&runtime.caches()), config, name);
             let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(HttpGuest::clone(guest)));
             let (name, guest) = (route.guest().into(), Arc::clone(guest));
@@ -115,24 +115,4 @@ impl Routes {
 pub(super) fn host_of<B>(request: &Request<B>) -> &str {
     let header = || request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     request.uri().authority().map(http::uri::Authority::as_str).or_else(header).unwrap_or_default()
-}
-
-fn access(guest: &Guest, route: &HttpRoute, listen: &Address, allows_anonymous: bool) -> Result<Access, Failure> {
-    Ok(match (guest.tokens(), listen) {
-        (Some(tokens), _) => Access::Token(tokens.clone()),
-        (None, _) if guest.api().is_none() => Access::Everybody,
-        (None, Address::Tcp(address)) if address.ip().to_canonical().is_loopback() => {
-            Access::NoBrowser { needs_local_host: !route.has_host() }
-        }
-        (None, Address::Tcp(address)) if !allows_anonymous => {
-            let why = format!(
-                "everybody who reaches {address} could call the plugin {}: give it a token with --token-file or the guest's `token`, \
-                 or allow that with --allow-anonymous or `allow_anonymous` under [http]",
-                route.guest()
-            );
-            return Err(Failure::new(status::CONFIG, why));
-        }
-        // Clients on other machines use names, and no browser reaches a Unix socket.
-        (None, _) => Access::NoBrowser { needs_local_host: false },
-    })
 }
