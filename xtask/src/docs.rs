@@ -1,4 +1,7 @@
 //! The site: the manual with a search, and the API references.
+//!
+//! The check `site` follows every link and anchor, and each path of a page that an error, a help text, an alert or a comment
+//! names. rustdoc checks its own pages. The check needs no network, so it leaves out links to other sites.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,8 @@
 //! Bytes that nobody vouches for, made up by libFuzzer, on a stable compiler.
+//!
+//! The target `stages` compares libdeflate with `miniz_oxide`. The target `split` checks the parts of components without running
+//! them. `tests/tests/components/shared_interpreters.rs` runs changed components both split and whole, and compares the results.
+//! `BELLWETHER_TEST_SPLIT_EVERYTHING=1` also splits components without an interpreter, as the check `split-components` does.
 
 use std::fs;
 

@@ -1,4 +1,14 @@
 //! Runs those checks of templates and SDKs that a plan has. They share their projects and installed packages.
+//!
+//! A project of `bellwether new` gets the folder `common` of its language from `cli/templates/`, and then the folder of its kind.
+//! Each language that has stubs also gets a plugin for `tests/languages/shop.wit`, which `bellwether dev` calls.
+//!
+//! The checks `…-components` of Rust, Python and TypeScript make each mistake of `docs/debugging.md` in a new plugin. For Python
+//! and TypeScript, they also run a table of calls in a component and outside it, and compare the results. Each difference that
+//! an SDK's reference lists has a test there.
+//!
+//! The SDKs for Python and TypeScript are also compared with their last release, on seeded values, updates and damaged bytes.
+//! This needs the Git history, and is skipped otherwise.
 
 use std::path::Path;
 

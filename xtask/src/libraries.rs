@@ -1,4 +1,11 @@
 //! The HTTP clients and the common packages of each language: in a component, and outside as the reference.
+//!
+//! The check `requests` runs one table of HTTP requests that fail or end early. It compares each SDK's client with reqwest,
+//! Python's usual interpreter and Node.js.
+//!
+//! The checks `python-packages` and `typescript-packages` build common packages into a handler, and compare a call of each. They
+//! fail if the manual's table disagrees. They also relay an event stream through the openai client, and count the bills of 100
+//! clients that leave.
 
 use std::path::Path;
 

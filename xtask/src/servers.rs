@@ -1,4 +1,7 @@
 //! Servers of other versions than the system's, and the tests that run on each.
+//!
+//! To run one suite on one version, start the built test program `all` from the directory `tests`, with that version's folder
+//! of `target/servers` first in `PATH`. Cargo would compile everything again with that `PATH`.
 
 use std::path::PathBuf;
 

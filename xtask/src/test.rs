@@ -1,4 +1,10 @@
 //! The tests: the ordinary ones, and the long ones that `.ci/run` adds.
+//!
+//! Many tests wait for a lease or a failover, so at least six run at once (`RUST_TEST_THREADS`). All tests get one code cache,
+//! `target/tmp/code`, in place of the user's.
+//!
+//! Guests that compute and the compiler have a low priority, and would starve on a busy machine. The chores therefore set
+//! `BELLWETHER_TEST_USUAL_PRIORITY`, which only debug builds obey. The tests in `hostile/` and those of `--guest-priority` remove it.
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -43,7 +49,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with_all = ["name", "servers"])]
     long: bool,
 
-    /// Runs the tests of stores, locks, tags and near caches on each version of the server of `docs/testing.md`, and nothing else. They
+    /// Runs the tests of stores, locks, tags and near caches on further versions of the server, and nothing else. They
     /// are installed under `target/` from conda-forge, which needs micromamba, mamba or conda.
     #[arg(long)]
     servers: bool,

@@ -3,6 +3,15 @@
 //! This program is the load balancer in front of two host processes, which run plugins on healthy servers. It records
 //! every request with its answer, and what hosts and servers hold. Then it checks that history.
 //!
+//! The hosts run a plugin for three tenants, and get requests for the same names, with values from 100 bytes to 4 MB.
+//! Policies, plugins and serializers change during the calls. Half-way, one host after the other is replaced. Further
+//! tenants are removed while they hold a lock, and have to leave nothing behind. A seed repeats the requests, but not their
+//! timing. `check/mod.rs` lists the rules by which a run fails.
+//!
+//! With `--beside COMMIT`, one host has the library of that commit. All components have its SDK, which both hosts accept.
+//! Locks and values have to pass in both directions. The run does not judge the other release's fallbacks and resources, or
+//! the growth of the servers' connections and subscriptions. Fence keys may stay for a day.
+//!
 //! `cargo xtask soak` runs this program.
 
 use std::path::PathBuf;

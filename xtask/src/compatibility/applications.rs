@@ -1,4 +1,8 @@
 //! Applications that were written for a release still run after an update of their SDK. They run in memory.
+//!
+//! The applications are a release's templates and the cases of its SDKs. The values of `tests/released/` run under `cbor` and
+//! `json`. What a released SDK for Python or TypeScript cached has to stay cached, and a hit that equalled a miss still has to.
+//! Rust has a fixed list.
 
 use std::path::PathBuf;
 

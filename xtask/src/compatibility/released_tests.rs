@@ -1,4 +1,6 @@
 //! A release's own tests of the library and of the program pass, unchanged, on the present code.
+//!
+//! They are `tests/tests` and `cli/tests` from Git. Unit tests are left out, because they use private code.
 
 use std::path::{Path, PathBuf};
 

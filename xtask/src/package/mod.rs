@@ -1,4 +1,7 @@
 //! Packs what a release publishes, and tries the packed files. Nothing is published here.
+//!
+//! The program is built from the packed crates, and a guest with each packed SDK. The program is also installed by pip and npm,
+//! with empty caches and no Rust. Signals and exit statuses have to pass through npm's launcher.
 
 use std::path::{self, PathBuf};
 

@@ -24,7 +24,7 @@ const CHECK: [&str; 5] = ["--seed", "11", "--seconds", "240", "--require-growth-
 /// Runs plugins of several tenants in two host processes, with a rolling deployment half-way, and checks what happened.
 ///
 /// Fails if a lock or a cache broke a promise, a fallback was used, a resource kept growing, or too little work was done.
-/// docs/testing.md has the rules. Needs Linux.
+/// tests/soak/src/check/mod.rs has the rules. Needs Linux.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// How long each topology is used.

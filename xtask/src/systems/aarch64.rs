@@ -1,4 +1,11 @@
 //! The program for Linux on `AArch64`, which runs the README's plugin under qemu-user.
+//!
+//! The program is built without optimisation, and started twice. The first process compiles the plugin and must return 40. The
+//! second must return 41, because the first sale is in Redis. The preloaded library `spawn_in_qemu.c` puts the compiler's process
+//! under the emulator too, so the kernel needs no setting.
+//!
+//! The check installs Debian's emulator and cross compiler, and is skipped if it cannot get them. Emulation on x86-64 misses faults
+//! from Arm's weaker memory ordering or larger pages.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;

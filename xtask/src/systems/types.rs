@@ -1,4 +1,7 @@
 //! Types and lints for macOS and Windows.
+//!
+//! Clippy fails on any warning. It links nothing, and does not compile the C code of dependencies such as mimalloc. For libproc
+//! (process metrics), it uses the bindings shipped for that crate's documentation, because generating them needs Apple's headers.
 
 use std::fs;
 use std::path::Path;

@@ -4,6 +4,39 @@
 //! A hold begins when the acquire returns. It ends at the last time for which the guard, asked later, said that the
 //! lock was not lost. That is never longer than the guard claims, however slow the machine is, and however long a
 //! process was stopped. Every overlap that the checker finds is therefore real.
+//!
+//! # Rules
+//!
+//! The store *serves* while each primary has its data and answers. That includes moving hash slots, and slow links that
+//! carry 400 to 700 kB/s with a delay of up to 40 ms. If an address moves and the old primary keeps accepting writes, the
+//! next 12 s count as a failover.
+//!
+//! A run fails if:
+//!
+//! - two holders overlap where `docs/reference/locks.md#who-can-hold-a-lock-at-the-same-time` rules that out. That
+//!   includes every kind of lock if no replica has taken over since before the first holder acquired.
+//! - a counter is above its confirmed and uncertain increments, or on one server below the confirmed ones
+//! - a fencing token does not rise, a release deletes what another holds, or a server outside the cluster gets a key
+//! - a lock that the current primary has is reported lost. Either the lock is gone without a failover, or a renewed lease
+//!   of 4 s ends although the store served and the holder was not stopped. Quorum locks may end while a hash slot moves.
+//! - a cached value is computed although the store serves, however slow the link or the client is. After an outage, a
+//!   client may run for 3 s before its computations count. A read that does not return its values always fails the run.
+//! - the store serves without a slow link, and a simple lock is not granted within 2 s after it is free, or more than a
+//!   tenth of its acquires and releases fail
+//! - all servers are healthy, and a caller waits for more than 2 s for a lock that was released or whose lease has ended.
+//!   Not counted are the time for which another waiter is stopped, the delay by abandoned places in the queue, and, for
+//!   quorum locks, one lease.
+//! - later attempts overtake the waiter for a fair lock again and again
+//! - over a tenth of the hand-offs in the calm phase at the end, or half of those between faults, come without a
+//!   notification
+//! - all servers are healthy, and nobody has a lock of some kind for 5 s, or more than a tenth of all attempts fail
+//! - an attempt fails in a way that no fault can cause, or an acquire exceeds its timeout by over 3 s
+//! - a client dies or does not end, the servers do not recover, or a lock is held when all clients have gone
+//!
+//! # Busy machines
+//!
+//! Waiters are judged from 1.5 s after each fault. If a server or a client is silent for 250 ms, that is a *stall*. Stalls
+//! excuse a lost lock if they take a quarter of its lease. A server's stall counts as an outage for cached values.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,22 @@
 //! Searches for faults that need a late, lost or repeated message, on servers that are healthy.
 //!
 //! A run without faults shows which messages a scenario has. Each of them then meets each fate at each later step, one in a run.
+//!
+//! A *scenario* is a few steps of two or three clients, behind a proxy. Each run has a *schedule* of one or two faults. A fault
+//! such as `0:renew:1:late-after-reset@3` names a client, a message, its number, a fate, and the step before which the fate
+//! happens. Handshakes and probes meet no fault.
+//!
+//! Polls and renewals have timers, so a few faults miss their message. The report counts them, and a replay can take several
+//! tries.
+//!
+//! The checker of chaos judges each history, without its timing rules. A run fails if:
+//!
+//! - two guards believe in one lock, a fencing token falls, or a guard has another fencing token than the store lists
+//! - a holder is told that its lock is gone before its lease has ended
+//! - a value or a failure from before a deletion or an invalidation is served after it
+//! - a write that was reported as not done is served, an increment is lost or counts twice, or a lock is held without a guard
+//!
+//! The search also fails if a Lua file that may write is in no scenario.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

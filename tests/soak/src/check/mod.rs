@@ -2,6 +2,16 @@
 //!
 //! The recorded span of a call contains the real one. A slow machine therefore makes fewer calls comparable, and never
 //! puts two in the wrong order.
+//!
+//! | rule | a run fails if |
+//! | --- | --- |
+//! | errors | a call fails or gets no answer, a value has a wrong byte, or a host dies or does not end |
+//! | locks | the checker of chaos finds two holders, a fencing token that does not rise, a lost lock, or a wait of a minute for a free lock |
+//! | caches | a reader gets the value of another tenant or key, an expired one, or one from before an acknowledged set, delete or invalidation; a value is missing or computed again without a reason. A near copy may lag behind another process, but most have to be gone after 300 ms. |
+//! | fallbacks | `bellwether_fallbacks_total` is not 0, or a counter of store failures, lost locks, failed renewals or quorums, cache errors, or reads during an outage |
+//! | resources | memory, allocations, threads, file descriptors, connections or subscriptions keep growing; idle hosts stay subscribed |
+//! | keys | the store has more keys than the names of the last minutes explain; at the end a lock is held, a key never expires, or what a lock left lasts longer than its lease and 5 minutes |
+//! | work | there were too few hand-offs, waits or shared values of some kind. A busy machine gets up to two more minutes for them. |
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
 //! Memory, threads, file descriptors, connections and subscriptions level off.
+//!
+//! A resource grows if its lowest value in the last quarter of the run exceeds its median in the second quarter by more than
+//! an allowance. This rule needs a run of about four minutes, as the check `soak` has. Such a run finds a leak of four
+//! allocations per call, but not a leak of one.
 
 use bellwether_soak_host::protocol::Usage;
 
