@@ -1,5 +1,5 @@
 // Replaces the ranking of mdBook's search, which does badly on whole questions. `cargo xtask docs` appends MiniSearch, the
-// questions of the FAQ and this script to mdBook's index. So they load only when a reader searches, and before the first search.
+// questions of questions.md and this script to mdBook's index. So they load only when a reader searches, and before the first search.
 
 /* global elasticlunr, MiniSearch, window */
 
@@ -48,7 +48,7 @@
     return SAME.get(stem) ?? stem;
   };
 
-  /** The questions of the FAQ by the number of the section that answers them. A link to a page means its first section. */
+  /** The questions of questions.md by the number of the section that answers them. A link to a page means its first section. */
   const questionsBySection = () => {
     const bySection = [];
     for (const [question, target] of window.search.questions) {

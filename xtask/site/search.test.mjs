@@ -1,7 +1,7 @@
 // Asks the search of the built site, with the site's own index, library and settings. SITE names its folder.
 //
 // Language models wrote the queries without seeing the manual. The sections that answer them are model-labelled. Headings and
-// the FAQ were then adapted to all sets but the last. New queries can do worse.
+// questions.md were then adapted to all sets but the last. New queries can do worse.
 
 import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
@@ -147,7 +147,7 @@ for (const [reader, questions] of Object.entries(QUESTIONS)) {
   });
 }
 
-test("each question of the FAQ finds its own answer within three results", () => {
+test("each question of questions.md finds its own answer within three results", () => {
   const isAnswer = (target) => ({ ref }) => urls[ref] === target || urls[ref].startsWith(`${target}#`);
   const missed = page.window.search.questions.filter(([question, target]) => !firstThree(question).some(isAnswer(target)));
   assert.ok(page.window.search.questions.length > 0);

@@ -34,9 +34,9 @@ fn main() -> Result<()> {
             write(&to.join("mentions").join(format!("{path}.html")), page)?;
         }
     }
-    let faq =
-        texts.get(questions::FAQ).with_context(|| format!("the search needs {}, which Git does not track", questions::FAQ))?;
-    write(&to.join("questions.js"), questions::script(faq))
+    let questions =
+        texts.get(questions::FILE).with_context(|| format!("the search needs {}, which Git does not track", questions::FILE))?;
+    write(&to.join("questions.js"), questions::script(questions))
 }
 
 /// The files of text, and the paths of the others. Only what Git tracks counts, so that no stray file reaches the site.
