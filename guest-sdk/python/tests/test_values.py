@@ -153,15 +153,14 @@ def run_examples(page):
 
 
 @pytest.mark.filterwarnings("error::RuntimeWarning")
-@pytest.mark.parametrize("page", ["python.md", "python-values.md"])
+@pytest.mark.parametrize("page", ["python.md", "values.md"])
 def test_reference_has_examples_that_work(page):
     run_examples(f"docs/reference/{page}")
 
 
-def test_readme_has_examples_that_work(capsys):
+def test_readme_has_examples_that_work():
     examples = run_examples("guest-sdk/python/README.md")
-    examples["Run"]().run()
-    assert "Forecast(city='Oslo', degrees=14)" in capsys.readouterr().out
+    assert examples["WitWorld"]().greet("Ann") == "Hello Ann, Oslo has 14 degrees"
     examples["test_forecast_expires"]()
     testing.set_setting("RATES_URL", "https://127.0.0.1/")
     testing.answer_requests(lambda _: http.Response(200, body=b"11.5"))
