@@ -10,7 +10,10 @@ import { addLockStep } from "./warm-up/steps";
 
 /** The options of a lock. All users of a name should use the same. Times are milliseconds. */
 export interface LockOptions {
-  /** A `quorum` lock is confirmed by a majority of the replicas, so that it survives a failover. Default: `simple`. */
+  /**
+   * A `quorum` lock is confirmed by a majority of the replicas. It survives a failover if the promoted replica has
+   * confirmed it. Default: `simple`.
+   */
   kind?: "simple" | "quorum";
   /** How long the lock stays held without being renewed; null to hold it until it is released. Default: 30,000. */
   lease?: number | null;

@@ -23,7 +23,8 @@ class LockOptions(TypedDict, total=False):
     """The keyword arguments of all locks. All users of a name should give the same."""
 
     kind: Literal["simple", "quorum"]
-    """`"quorum"` has a majority of the replicas confirm the lock, so that it survives a failover. By default `"simple"`."""
+    """`"quorum"` has a majority of the replicas confirm the lock. The lock survives a failover if the promoted replica has
+    confirmed it. By default `"simple"`."""
     lease: Duration | None
     """How long the lock stays held without being renewed; `None` to hold it until it is released. By default 30 s."""
     renew: bool
