@@ -58,7 +58,13 @@ export interface InheritingOptions<T = unknown> extends Omit<CacheOptions<T>, "e
 }
 
 export interface EntryOptions {
-  /** The data from which the value is computed: the same key with different content is a different entry. */
+  /**
+   * The data from which the value is computed: the same key with different content is a different entry.
+   *
+   * Contents are compared by their data. `7n` equals `7`, and a `Map` equals the object with its entries. `undefined` counts as `null` in
+   * an array, and as absent in an object. The order of keys does not count, but the order of a `Set` and the type of a typed array do.
+   * An instance counts as the name of its class and its properties. An instance with private fields is refused.
+   */
   content?: unknown;
 }
 

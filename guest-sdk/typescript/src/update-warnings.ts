@@ -1,4 +1,13 @@
 // Tells the author of a cache where an update has lost stored data. It names no values, because those can be secrets.
+//
+// There are three kinds of warnings:
+// - The update stores a fallback of `parse` in place of stored data.
+// - `parse` changes its own result again, so the value drifts with each update.
+// - The update cannot keep data that `parse` has ignored or replaced: in a changed item of a list, in a result that is written whole, or in
+//   a changed list that `parse` filters.
+//
+// There is no warning for the unknown fields of a value that moves to another key, of a changed `Set`, or of a changed map whose keys
+// `parse` converts.
 
 import { type Path, textOfPath } from "./paths";
 

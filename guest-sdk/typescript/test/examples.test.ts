@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { test } from "node:test";
 
-const PAGES = ["../README.md", "../../../docs/reference/typescript.md", "../../../docs/reference/typescript-values.md"];
+const PAGES = ["../README.md", "../../../docs/reference/typescript.md", "../../../docs/reference/values.md"];
 
 /** The code of a page, with an assertion for each comment `// gives VALUE` and `// throws CLASS`. */
 function codeOf(page: string): string {

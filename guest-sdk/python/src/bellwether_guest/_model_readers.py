@@ -1,7 +1,11 @@
 """Builds pydantic's classes from plain data.
 
 Stored fields have passed the validators before. As with `__post_init__`, those may check them again, but not change them again. Data that
-does not have the types of the fields is another program's input, and is validated as pydantic always does.
+does not have the types of the fields is another program's input, and is validated as pydantic always does. So is a dictionary that a
+computation returns.
+
+A validator that changes a list in place repeats that change at each read. If a model has a `before`, `wrap` or `plain` validator, only the
+types are checked. Unknown fields are ignored, even with `extra="forbid"`.
 """
 
 from __future__ import annotations

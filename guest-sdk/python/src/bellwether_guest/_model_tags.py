@@ -1,6 +1,13 @@
 """The fields that decide the class of a model in a union. A computed model stores them, although it leaves out its other defaults.
 
 A *tag* is a field whose type is a `Literal`. In a union of several records without a common tag, any field can decide.
+
+A `Literal` with one value besides `None` always decides. In a union, each `Literal` does. A model that is alone needs a tag to stay itself in
+a later union. These defaults never decide: `None`, a secret, a field with `exclude=True` that is no tag, and a value that a read would
+change, such as a tuple in a field for a list.
+
+An entry without a tag can fit several members of a union. A lookup then computes it again. `get` returns the member that has exactly the
+entry's keys, or else the first member that fits.
 """
 
 from __future__ import annotations

@@ -1,4 +1,20 @@
-"""Takes the models of pydantic 2 apart, and puts them together without their validators. It never imports pydantic."""
+"""Takes the models of pydantic 2 apart, and puts them together without their validators. It never imports pydantic.
+
+The plain form of a model is a map of its fields and extra fields. A `RootModel` is stored as its root. Serializers and computed fields are not used.
+
+- Keys: a field is written under its alias if both validation and serialization use that alias. It is read under its name or any alias.
+- Defaults: `set` and `update` store them, except a `None` that was not set. A computed model stores only those that decide its class
+  (`_model_tags`), so it otherwise keeps its `model_fields_set`. A value such as a random id is always stored. A stored default counts as set.
+- Secrets: a `SecretStr` and a field with `exclude=True` are stored readably. A computed model leaves out their defaults, unless it gets the
+  exact form.
+- Private attributes: only a computed model keeps them. It gets the exact form if a read would not restore them, as with the `_request_id`
+  of a response of openai.
+- A model that its class would refuse or change gets the exact form, also from `set`, unless the cache has `plain=True`. Examples are an
+  unknown `finish_reason` in a `ChatCompletion`, a subclass in a field, and an `Enum` in a field of the type `Size | str`. Under `json`, that
+  enum becomes its value. So does a `StrEnum` or an `IntEnum` after `set`, if it is the whole field.
+
+A dataclass of pydantic has the plain form of any dataclass, and the validators of `_model_readers`. Models of pydantic 1 cannot be stored.
+"""
 
 from __future__ import annotations
 
