@@ -1,7 +1,7 @@
 // Asks the search of the built site, with the site's own index, library and settings. SITE names its folder.
 //
 // Language models wrote the queries without seeing the manual. The sections that answer them are model-labelled. Headings and
-// questions.md were then adapted to all sets but the last. New queries can do worse.
+// questions.md were then adapted to all sets but the last. New queries can do worse. FIRST_STEPS was written with the manual at hand.
 
 import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
@@ -123,6 +123,21 @@ const QUESTIONS = {
   },
 };
 
+/** A new user cannot go on without these answers, so the search may miss none. */
+const FIRST_STEPS = {
+  "How do I write a plugin in Rust?": "rust-plugin#write-a-plugin-in-rust",
+  "rust plugin example": "rust-plugin#write-a-plugin-in-rust",
+  "How do I compile my Rust plugin to wasm?": "rust-plugin#write-a-plugin-in-rust",
+  "What goes into Cargo.toml?": "rust-plugin#cargotoml embedding#cargotoml",
+  "Which crates does a Rust plugin depend on?": "rust-plugin#cargotoml",
+  "Which dependencies do I add to my service?": "embedding#cargotoml",
+  "cargo features": "embedding#cargotoml",
+  "cache-aside": "caches#distributed-caches",
+  "How do I implement the cache aside pattern?": "caches#distributed-caches",
+  "How can customers upload their own plugins?": "uploads#let-tenants-upload-plugins uploads#upload-and-replace-a-plugin",
+  "host function with shared state": "uploads#a-typed-host-function-with-shared-state",
+};
+
 const page = createContext({ window: { search: {} } });
 for (const start of ["elasticlunr-", "searchindex-"]) {
   const script = readdirSync(env.SITE).find((name) => name.startsWith(start));
@@ -136,16 +151,24 @@ const firstThree = (query) => search.search(query).slice(0, 3);
 /** Pages of the manual have no folder, and the others begin with a slash. */
 const section = ({ ref }) => `/${urls[ref]}`.replace(/^\/docs\//, "").replace(".html", "");
 
+/** A line for each question whose first three results have none of its answers. */
+const missesOf = (questions) =>
+  Object.entries(questions).flatMap(([query, answers]) => {
+    const found = firstThree(query).map(section);
+    return found.some((it) => answers.split(" ").includes(it)) ? [] : [`"${query}" finds ${found.join(", ")}`];
+  });
+
 for (const [reader, questions] of Object.entries(QUESTIONS)) {
   test(`search answers 18 of 20 questions of ${reader} within three results`, (context) => {
-    const missed = Object.entries(questions).flatMap(([query, answers]) => {
-      const found = firstThree(query).map(section);
-      return found.some((it) => answers.split(" ").includes(it)) ? [] : [`"${query}" finds ${found.join(", ")}`];
-    });
+    const missed = missesOf(questions);
     missed.forEach((line) => context.diagnostic(line));
     assert.ok(Object.keys(questions).length - missed.length >= 18, missed.join("\n"));
   });
 }
+
+test("search answers each question about the first steps within three results", () => {
+  assert.deepEqual(missesOf(FIRST_STEPS), []);
+});
 
 test("each question of questions.md finds its own answer within three results", () => {
   const isAnswer = (target) => ({ ref }) => urls[ref] === target || urls[ref].startsWith(`${target}#`);

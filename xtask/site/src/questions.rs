@@ -2,7 +2,7 @@
 
 use crate::{book, links};
 
-/// The file whose list items are the questions. It is no page of the site.
+/// The file whose list items are the questions. It is no page of the manual.
 pub(crate) const FILE: &str = "xtask/site/questions.md";
 
 /// A script with each question and the address of its answer.
