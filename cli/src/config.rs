@@ -22,7 +22,7 @@ pub(crate) struct Options {
 #[derive(Debug, Subcommand)]
 enum Action {
     Check(Check),
-    /// Prints a configuration with all settings, their explanations and their defaults.
+    /// Prints a configuration that equals the defaults, and explains all settings. Its examples are commented out.
     Sample,
     /// Prints a JSON schema, with which editors complete and check the file.
     ///

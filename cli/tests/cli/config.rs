@@ -160,8 +160,9 @@ fn configuration_is_checked_without_its_store() {
 fn configuration_has_a_sample_and_a_schema() {
     let directory = tempfile::tempdir().unwrap();
     let sample = run(&["config", "sample"]).ok();
-    let written: Vec<&str> = sample.split("\n[[stage]]").take(1).collect();
-    run(&["config", "check", &write(directory.path(), written[0])]).ok();
+    let saved = write(directory.path(), &sample);
+    run(&["config", "check", &saved]).ok();
+    run(&["set", "prices", "pear", "1", "--config", &saved, "--store", &redis().url()]).ok();
     let schema: serde_json::Value = serde_json::from_str(&run(&["config", "schema"]).ok()).unwrap();
     assert_eq!(schema["properties"]["store"]["properties"]["url"]["type"], "string");
 }

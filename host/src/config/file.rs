@@ -62,7 +62,7 @@ pub(super) struct File {
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Store {
     /// The address: `memory:` for the memory of this process; `redis://[user:password@]host[:port][/db]` for a single server, or
     /// `rediss://` with TLS; `unix://[user:password@]/path[?db=…]` for its Unix socket;
@@ -101,7 +101,7 @@ pub(super) struct Store {
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Lock {
     /// How many replicas have to confirm a lock of kind quorum: the "majority" of those in service, "all" of them, or a fixed
     /// number, such as { at-least = 2 }.
@@ -117,7 +117,7 @@ pub(super) enum Quorum {
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Cache {
     /// Keeps entries apart from those of other versions, for example "2" in a release whose values have another type. "" is no
     /// version.
@@ -257,7 +257,7 @@ pub(super) enum PlainEntries {
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table such as `{ timeout = \"1m\", extend_timeout = \"10s\" }`")]
 pub(super) struct Herd {
     /// How long readers get the old value after an entry has expired.
     pub(super) timeout: Time,
@@ -266,7 +266,7 @@ pub(super) struct Herd {
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table such as `{ count = 5, period = \"1m\" }`")]
 pub(super) struct Rate {
     /// How many units a key gains in each period.
     pub(super) count: u32,
@@ -299,7 +299,7 @@ pub(super) enum Envelope {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Stage {
     /// The name of its stages. It provides one for each kind that it exports.
     pub(super) name: String,
@@ -469,7 +469,7 @@ pub(super) struct Quotas {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Directory {
     /// The path on the host.
     pub(super) host: PathBuf,
@@ -481,7 +481,7 @@ pub(super) struct Directory {
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Http {
     /// The address that `bellwether serve` listens on: `HOST:PORT`, or `unix:PATH` for a Unix socket.
     pub(super) listen: Option<String>,
@@ -528,7 +528,7 @@ pub(super) struct HttpCache {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Route {
     /// The host of the requests, or `*.example.com` for all hosts below that. By default any.
     pub(super) host: Option<String>,
@@ -544,7 +544,7 @@ pub(super) struct Route {
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Code {
     /// Whether to keep compiled code between starts.
     pub(super) cache: Option<bool>,

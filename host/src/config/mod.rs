@@ -77,7 +77,7 @@ impl Config {
         read(text, "the configuration", Path::new(""))
     }
 
-    /// A configuration with all settings, their explanations and their defaults.
+    /// A configuration that equals the defaults, and explains all settings. Its examples are commented out.
     #[must_use]
     pub fn sample() -> &'static str {
         include_str!("sample.toml")

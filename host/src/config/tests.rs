@@ -9,49 +9,39 @@ fn refusal(text: &str) -> String {
     Config::parse(text).unwrap_err().to_string()
 }
 
-#[test]
-fn config_sample_is_valid() {
-    Config::parse(Config::sample()).unwrap();
+/// The sample with every setting in force. Its explanations have a space after the `#`, and its settings do not.
+fn uncommented_sample() -> toml::Value {
+    let lines = Config::sample().lines().map(|line| line.strip_prefix('#').filter(|text| !text.starts_with(' ')).unwrap_or(line));
+    toml::Value::Table(lines.collect::<Vec<_>>().join("\n").parse().unwrap())
 }
 
 #[test]
-fn config_sample_shows_the_defaults() {
-    let sample: toml::Table = Config::sample().parse().unwrap();
-    let mut trimmed = sample.clone();
-    // These are examples, not defaults.
-    trimmed.remove("caches");
-    trimmed.remove("stage");
-    trimmed.remove("guests");
-    trimmed.remove("registries");
-    let remove = |table: &mut toml::Table, section: &str, fields: &[&str]| {
-        let section = table.get_mut(section).unwrap().as_table_mut().unwrap();
-        for field in fields {
-            assert!(section.remove(*field).is_some(), "{field}");
-        }
-    };
-    remove(&mut trimmed, "store", &["holder"]);
-    remove(&mut trimmed, "http", &["route", "caches"]);
-    let cache = [
-        "herd",
-        "expire",
-        "max_expire",
-        "max_wait",
-        "stale_if_error",
-        "failures",
-        "identity",
-        "serializer",
-        "compressor",
-        "near",
-        "in_metrics",
+fn config_sample_equals_the_defaults() {
+    let [sample, default] = [Config::sample(), "version = 1"].map(|text| {
+        // `fixed` records how the file was written, and not what it means.
+        let Config { runtime, store, lock_store, guest_policy, guests, http, fixed: _ } = Config::parse(text).unwrap();
+        format!("{:#?}", (runtime, store.builder().unwrap(), lock_store, guest_policy, guests, http))
+    });
+    assert_eq!(sample.lines().zip(default.lines()).find(|(sample, default)| sample != default), None);
+}
+
+#[test]
+fn config_sample_has_valid_examples() {
+    let mut sample = uncommented_sample();
+    // Each of these excludes another setting of its table.
+    let logins = ["url_env", "password_file", "password_command", "sentinel_password_file", "sentinel_password_command"];
+    let alternatives: [(&[&str], &[&str]); 5] = [
+        (&["store"], &logins),
+        (&["lock_store"], &logins),
+        (&["cache", "encryption"], &["key_env"]),
+        (&["guest", "encryption"], &["key_env"]),
+        (&["registries", "registry.example.com"], &["password_file"]),
     ];
-    remove(&mut trimmed, "cache", &cache);
-    remove(&mut trimmed, "guest", &["locks", "lock_classes", "caches", "deadline", "processor_time", "write_bytes", "directory"]);
-    let guest = trimmed.get_mut("guest").unwrap().as_table_mut().unwrap();
-    remove(guest, "quotas", &["write_bytes", "requests", "requests_at_once", "processor_time", "cores", "memory", "calls"]);
-    remove(&mut trimmed, "code", &["directory"]);
-    let written = Config::parse(&trimmed.to_string()).unwrap();
-    let default = Config::parse("version = 1").unwrap();
-    assert_eq!(format!("{:?}", written.runtime), format!("{:?}", default.runtime));
+    for (path, settings) in alternatives {
+        let table = path.iter().fold(&mut sample, |table, name| &mut table[name]).as_table_mut().unwrap();
+        table.retain(|name, _| !settings.contains(&name));
+    }
+    Config::parse(&sample.as_table().unwrap().to_string()).unwrap();
 }
 
 #[test]
@@ -64,6 +54,14 @@ fn config_quorum_is_a_word_or_a_number() {
     for wrong in ["\"most\"", "{ at-least = 0 }", "2"] {
         let text = refusal(&format!("version = 1\n[lock]\nquorum = {wrong}"));
         assert!(text.contains("line 3"), "{text}");
+    }
+}
+
+#[test]
+fn config_asks_for_a_table_in_place_of_a_text() {
+    for (setting, remedy) in [("cache.herd", "{ timeout = "), ("caches.logins.rate", "{ count = "), ("store", "a table")] {
+        let text = refusal(&format!("version = 1\n{setting} = \"5m\""));
+        assert!(text.contains(remedy), "{text}");
     }
 }
 
@@ -493,12 +491,7 @@ fn assert_same_settings(path: &str, sample: &toml::Value, schema: &serde_json::V
 
 #[test]
 fn config_sample_and_schema_have_the_same_settings() {
-    // Some settings are commented out, because they exclude others.
-    let lines: Vec<&str> = Config::sample()
-        .lines()
-        .map(|line| line.strip_prefix("# ").filter(|text| text.parse::<toml::Table>().is_ok()).unwrap_or(line))
-        .collect();
-    let sample = toml::Value::Table(lines.join("\n").parse().unwrap());
+    let sample = uncommented_sample();
     let schema = schema::schema();
     assert_same_settings("", &sample, &schema);
 
