@@ -311,8 +311,10 @@ impl<W: PluginWorld> Plugin<W> {
             let Some(capacity) = self.loaded.reserve_warm(&call, &build.code) else { return };
             let plugin = self.clone();
             tokio::spawn(async move {
+                let sandbox =
+                    plugin.loaded.sandbox(capacity, plugin.settings.clone(), &build.code, plugin.builds.platform_state());
                 // A call that finds no instance starts one itself, and reports why it cannot.
-                let Ok(mut sandbox) = plugin.loaded.sandbox(capacity, plugin.settings.clone(), &build.code) else { return };
+                let Ok(mut sandbox) = sandbox else { return };
                 if let Some(share) = sandbox.memory_share() {
                     share.defer();
                 }

@@ -38,6 +38,7 @@ pub struct Host {
     http: WasiHttpCtx,
     own: PlatformValues,
     kept: PlatformValues,
+    platform_state: Option<Box<dyn Any + Send>>,
 }
 
 /// At most one value of each type.
@@ -85,6 +86,12 @@ impl Host {
         self.kept.get()
     }
 
+    /// This instance's clone of the state that `Runtime::platform_functions_with_state` was given; `None` without a state of this type.
+    /// The clone lasts as the value of [`Host::kept`] does, and has the same rule for its `Drop`.
+    pub fn platform_state<S: 'static>(&mut self) -> Option<&mut S> {
+        self.platform_state.as_mut()?.downcast_mut()
+    }
+
     #[inline]
     fn count_call(&mut self) {
         if self.usage.count_call() {
@@ -117,7 +124,13 @@ pub fn new_host(table: ResourceTable, wasi: WasiCtx, has_descriptors: bool, stat
         http: WasiHttpCtx::new(),
         own: PlatformValues::default(),
         kept: PlatformValues::default(),
+        platform_state: None,
     }
+}
+
+/// Sets the value of [`Host::platform_state`].
+pub fn set_platform_state(host: &mut Host, state: Box<dyn Any + Send>) {
+    host.platform_state = Some(state);
 }
 
 /// The state that [`new_host`] was given.

@@ -171,6 +171,28 @@ fn inner_calls_have_room_in_a_small_budget() {
 }
 
 #[test]
+fn pool_serves_a_plugin_whose_functions_have_a_state() {
+    alone("-c 0", async |metrics| {
+        let mut platform = Platform::new(Runtime::builder()).await;
+        let functions = platform.runtime.platform_functions_with_state(Arc::clone(&platform.asked), |linker, asked| {
+            linker.root().func_wrap("ask", move |mut store, (): ()| {
+                asked(store.data_mut()).fetch_add(1, SeqCst);
+                Ok(())
+            })
+        });
+        platform.functions = functions.unwrap();
+        let plugin = platform.add("shop", granted()).await;
+        until("the pool", async || {
+            platform.asked.store(0, SeqCst);
+            assert!(join_all((0..8).map(|_| ask(&plugin))).await.into_iter().all(|end| end.unwrap() == Ok(1)));
+            assert_eq!(platform.asked.load(SeqCst), 8);
+            metrics.get(POOLED) > 0
+        })
+        .await;
+    });
+}
+
+#[test]
 fn heap_takes_room_only_for_a_component_that_has_one() {
     alone("-c 0", async |metrics| {
         let platform = Platform::new(Runtime::builder().pooled_instances(4)).await;

@@ -9,7 +9,7 @@ use wasmtime_wasi::I32Exit;
 
 use self::limits::GuestMeter;
 use self::pool::Wear;
-use self::state::{GuestState, Host, Outputs};
+use self::state::{CloneState, GuestState, Host, Outputs};
 use self::withdrawal::{SystemAccess, unless_withdrawn};
 use super::call::capacity::Capacity;
 use super::call::context::CallContext;
@@ -127,11 +127,20 @@ impl Sandbox {
 impl Loaded {
     /// Makes a store with the policy's limits. Call it on the caller's tokio runtime: the guest's locks and caches work there, even
     /// if the guest moves to other threads.
-    pub(super) fn sandbox(&self, capacity: Capacity, mut run: GuestRun, code: &Arc<GuestCode>) -> Result<Sandbox, GuestError> {
+    pub(super) fn sandbox(
+        &self,
+        capacity: Capacity,
+        mut run: GuestRun,
+        code: &Arc<GuestCode>,
+        platform_state: Option<&CloneState>,
+    ) -> Result<Sandbox, GuestError> {
         let policy = self.tenant.current_policy().of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
         let mut store = at_home(|| GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code))?;
+        if let Some(clone) = platform_state {
+            bellwether_wasi::set_platform_state(store.data_mut(), clone());
+        }
         GuestMeter::admit(&mut store, GuestState::meter, code.component.footprint).map_err(|refusal| {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
             GuestError::of_trap(guest, &why, Some(refusal), "").with_call_begun(false)

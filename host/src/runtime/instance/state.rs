@@ -1,5 +1,6 @@
 //! The data of a guest's store.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -26,6 +27,9 @@ use crate::runtime::wasi::output_quota::OutputQuota;
 
 /// The standard output and the standard error of a run; `None` if discarded.
 pub(crate) type Outputs = [Option<GuestOutput>; 2];
+
+/// Makes the value of [`Host::platform_state`] for one instance.
+pub(crate) type CloneState = Arc<dyn Fn() -> Box<dyn Any + Send> + Send + Sync>;
 
 /// The runtime's part of a [`Host`].
 pub(crate) struct GuestState {

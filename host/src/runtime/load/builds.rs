@@ -21,7 +21,7 @@ use crate::runtime::cpu::route::Route;
 use crate::runtime::error::GuestError;
 use crate::runtime::instance::Sandbox;
 use crate::runtime::instance::pool::Changes;
-use crate::runtime::instance::state::Host;
+use crate::runtime::instance::state::{CloneState, Host};
 use crate::runtime::loaded::Loaded;
 use crate::runtime::run::GuestRun;
 use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
@@ -79,7 +79,8 @@ impl<E: Exports> Builds<E> {
         if !has_trial_start {
             return Ok(Self::new(loaded, imports, build));
         }
-        match try_start(&loaded, GuestRun::default(), &build).await {
+        let state = imports.as_ref().and_then(|imports| imports.state.as_ref());
+        match try_start(&loaded, GuestRun::default(), &build, state).await {
             // No working build is at stake, and calls report the obstacle for as long as it lasts.
             Ok(()) | Err(Failure::Untried(_)) => Ok(Self::new(loaded, imports, build)),
             Err(Failure::Tried(why)) => Err(refusal(tenant, name, why)),
@@ -122,8 +123,12 @@ impl<E: Exports> Builds<E> {
             None => (build, None),
         };
         let capacity = loaded.reserve(call, &build.code, pooled, self.imports.is_some()).await?;
-        let sandbox = loaded.sandbox(capacity, run, &build.code)?;
+        let sandbox = loaded.sandbox(capacity, run, &build.code, self.platform_state())?;
         Ok((build, sandbox))
+    }
+
+    pub(crate) fn platform_state(&self) -> Option<&CloneState> {
+        self.imports.as_ref()?.state.as_ref()
     }
 
     pub(crate) fn digest(&self) -> ComponentDigest {
@@ -139,7 +144,8 @@ impl<E: Exports> Builds<E> {
             return self.put(loaded, build);
         }
         let GuestRun { stdin, stdout, stderr, .. } = GuestRun::default();
-        match try_start(loaded, settings.clone().stdin(stdin).stdout(stdout).stderr(stderr), &build).await {
+        let run = settings.clone().stdin(stdin).stdout(stdout).stderr(stderr);
+        match try_start(loaded, run, &build, self.platform_state()).await {
             Ok(()) => self.put(loaded, build),
             Err(Failure::Untried(why) | Failure::Tried(why)) => Err(refusal(&loaded.tenant, name, why)),
         }
@@ -172,7 +178,12 @@ async fn compile<E: Exports>(
 }
 
 /// Starts a build within the limits of its tenant, and ends it again. That is no call, so it needs no turn.
-async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build<E>>) -> Result<(), Failure> {
+async fn try_start<E: Exports>(
+    loaded: &Loaded,
+    run: GuestRun,
+    build: &Arc<Build<E>>,
+    state: Option<&CloneState>,
+) -> Result<(), Failure> {
     // One at a time, so that a tenant's uploads cannot take all room for instances. A load inside a call may be inside such a start.
     let _one = if CallContext::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
@@ -181,11 +192,12 @@ async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build
     let origin = Origin::TrialStart { timeout, processor_time: deadline };
     let mut call = loaded.admit(&run, origin, Route::default()).await.map_err(|why| Failure::Tried(why.error))?;
     let capacity = loaded.reserve(&mut call, &build.code, None, false).await;
-    let mut sandbox = capacity.and_then(|capacity| loaded.sandbox(capacity, run, &build.code)).map_err(|why| match why {
-        // There is no room for an instance, or the grant is wrong.
-        GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Directory { .. } => Failure::Untried(why),
-        why => Failure::Tried(why),
-    })?;
+    let mut sandbox =
+        capacity.and_then(|capacity| loaded.sandbox(capacity, run, &build.code, state)).map_err(|why| match why {
+            // There is no room for an instance, or the grant is wrong.
+            GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Directory { .. } => Failure::Untried(why),
+            why => Failure::Tried(why),
+        })?;
     let (this, build) = (loaded.clone(), Arc::clone(build));
     let start = async move {
         let started = sandbox.begin_call(&this).run(pin!(build.exports.try_start(&mut sandbox.store))).await?;

@@ -9,7 +9,7 @@ use super::check;
 use super::pooled_code::PerPool;
 use super::unknown_imports::{UnknownImports, define_as_traps};
 use crate::engine::CompiledComponent;
-use crate::runtime::instance::state::Host;
+use crate::runtime::instance::state::{CloneState, Host};
 use crate::runtime::wasi;
 
 /// The linkers of one engine.
@@ -26,6 +26,8 @@ pub(crate) struct PlatformLinkers {
     pub(crate) on_demand: Arc<Linker<Host>>,
     /// `None` if these guests never use that pool.
     pub(crate) pooled: PerPool<Option<Arc<Linker<Host>>>>,
+    /// What these functions expect in each instance.
+    pub(crate) state: Option<CloneState>,
 }
 
 impl Linkers {

@@ -28,7 +28,7 @@ impl Runtime {
     /// [`PlatformError`](crate::runtime::PlatformError).
     ///
     /// **`imports` runs up to three times,** because each [pool](crate::runtime::RuntimeBuilder::pooled_instances) has a linker of its own. State that is
-    /// created inside it would exist as often. So create the state of your functions outside of it, in an `Arc`.
+    /// created inside it would exist as often. For state that all guests share, use [`Runtime::platform_functions_with_state`].
     ///
     /// ```
     /// use bellwether::runtime::{GuestPolicy, Host, Runtime};
@@ -79,14 +79,71 @@ impl Runtime {
         Ok(plugins)
     }
 
-    /// The same for guests that never use the pool.
+    /// [`Runtime::platform_functions`] for functions that need state of your service, such as a pool of database connections.
+    ///
+    /// Implement the trait that `bindgen!` has generated for the type of `state`, and pass the generated `add_to_linker` as `imports`.
+    /// Each instance gets a clone of `state`, so keep what all instances share in an `Arc`. With [reuse](crate::runtime::GuestPolicy::reuse),
+    /// the clone stays for all calls of its instance. [`Host::platform_state`] reaches it from a store.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use std::sync::atomic::{AtomicU32, Ordering};
+    ///
+    /// use bellwether::wasmtime::component::{HasSelf, bindgen};
+    ///
+    /// bindgen!({
+    ///     inline: "package example:orders; world orders { import next-number: func() -> u32; export place: func(); }",
+    ///     wasmtime_crate: bellwether::wasmtime,
+    ///     exports: { default: async },
+    /// });
+    ///
+    /// #[derive(Clone)]
+    /// struct Numbers(Arc<AtomicU32>);
+    ///
+    /// impl OrdersImports for Numbers {
+    ///     fn next_number(&mut self) -> u32 {
+    ///         self.0.fetch_add(1, Ordering::Relaxed)
+    ///     }
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), bellwether::Error> {
+    /// # let runtime = bellwether::Runtime::builder().build().await?;
+    /// let numbers = Numbers(Arc::new(AtomicU32::new(1_000)));
+    /// let functions = runtime.platform_functions_with_state(numbers, Orders::add_to_linker::<_, HasSelf<Numbers>>)?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// To add several worlds, write a closure. Its second argument finds the state, and works only in the linker that comes with it.
+    ///
+    /// # Errors
+    /// As [`Runtime::platform_functions`].
+    #[doc(alias = "host state")]
+    pub fn platform_functions_with_state<S: Clone + Send + Sync + 'static>(
+        &self,
+        state: S,
+        imports: impl FnOnce(&mut Linker<Host>, fn(&mut Host) -> &mut S) -> wasmtime::Result<()> + Clone,
+    ) -> Result<Plugins, Error> {
+        let mut plugins = self.platform_functions(|linker| imports(linker, state_of))?;
+        plugins.linkers.state = Some(Arc::new(move || Box::new(state.clone())));
+        Ok(plugins)
+    }
+
+    /// [`Runtime::platform_functions`] for guests that never use the pool.
     pub(crate) fn functions_on_demand(
         &self,
         imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>,
     ) -> Result<Plugins, Error> {
         let on_demand = self.inner.code.linkers.with(imports).map_err(|why| refusal(&why))?;
-        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers: PlatformLinkers { on_demand, pooled: PerPool::default() } })
+        let linkers = PlatformLinkers { on_demand, pooled: PerPool::default(), state: None };
+        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers })
     }
+}
+
+/// `bindgen!` wants a plain function, which can neither capture the state nor fail.
+#[allow(clippy::expect_used, reason = "only linkers whose instances all get a state of this type are given this function")]
+fn state_of<S: 'static>(host: &mut Host) -> &mut S {
+    host.platform_state().expect("the argument of `platform_functions_with_state` was used in another linker")
 }
 
 fn refusal(why: &wasmtime::Error) -> Invalid {

@@ -16,7 +16,7 @@ use wasm_encoder::{
 };
 use wasmparser::{Validator, WasmFeatures};
 
-use super::harness::{DAY, KINDS, Script, runtime, wasm, with_quotas};
+use super::harness::{DAY, KINDS, Kind, SERVED, Script, runtime, until, wasm, with_quotas};
 use crate::compiled::compiled_bytes;
 use crate::fixtures::{granted, within};
 
@@ -82,7 +82,8 @@ pub(crate) fn platform(runtime: &Runtime) -> (Arc<Platform>, Plugins) {
 async fn any_guest_tells_its_caller_to_the_platform_while_it_starts_and_in_its_lines() {
     let runtime = runtime().await;
     let (platform, plugins) = platform(&runtime);
-    for (kind, id) in KINDS.into_iter().zip(["a", "b", "c", "d"]) {
+    for kind in KINDS {
+        let id = &*format!("{kind:?}");
         let guest = kind.load_with(&runtime.tenant(id, granted()).unwrap(), &plugins, ASKING.clone()).await.unwrap();
         let (printed, lines) = std::sync::mpsc::channel();
         for _ in 0..2 {
@@ -91,7 +92,8 @@ async fn any_guest_tells_its_caller_to_the_platform_while_it_starts_and_in_its_l
             guest.call_with("print", run).await.unwrap();
         }
         let callers = std::mem::take(&mut *platform.callers.lock().unwrap());
-        assert!(callers.iter().all(|caller| (caller.tenant(), caller.guest()) == (id, "component")), "{callers:?}");
+        let name = if matches!(kind, Kind::Served) { SERVED } else { "component" };
+        assert!(callers.iter().all(|caller| (caller.tenant(), caller.guest()) == (id, name)), "{callers:?}");
         let [trial, first, second] = <[_; 3]>::try_from(callers).unwrap().map(|caller| caller.call());
         let mut lines: Vec<_> = lines.try_iter().collect();
         lines.dedup();
@@ -100,11 +102,67 @@ async fn any_guest_tells_its_caller_to_the_platform_while_it_starts_and_in_its_l
     assert_eq!(Caller::current(), None);
 }
 
+/// The starts of all instances, and those of one.
+#[derive(Clone, Default)]
+struct Starts {
+    all: Arc<AtomicU32>,
+    own: u32,
+}
+
+fn counting_starts(runtime: &Runtime) -> (Arc<AtomicU32>, Plugins) {
+    let starts = Starts::default();
+    let plugins = runtime.platform_functions_with_state(starts.clone(), |linker, state| {
+        linker.root().resource("account", ResourceType::host::<u8>(), |_, _| Ok(()))?;
+        linker.root().func_wrap("begin", move |mut store, (): ()| {
+            let starts = state(store.data_mut());
+            starts.all.fetch_add(1, SeqCst);
+            starts.own += 1;
+            Ok((if starts.own == 1 { RETURN } else { TRAP },))
+        })
+    });
+    (starts.all, plugins.unwrap())
+}
+
+#[tokio::test]
+async fn any_guest_has_a_clone_of_the_state_of_its_own_functions_in_each_start() {
+    let runtime = runtime().await;
+    let tenant = runtime.tenant("shop", granted()).unwrap();
+    let platforms = KINDS.map(|kind| (kind, counting_starts(&runtime)));
+    for (kind, (starts, plugins)) in &platforms {
+        let guest = kind.load_with(&tenant, plugins, ASKING.clone()).await.unwrap();
+        guest.answers("nothing", "ok").await;
+        guest.replace(ASKING.clone()).await.unwrap();
+        guest.answers("nothing", "ok").await;
+        assert_eq!(starts.load(SeqCst), 4, "{kind:?}: two trial starts and two calls");
+    }
+    let (starts, plugins) = counting_starts(&runtime);
+    let _warm = tenant.load_plugin_with::<Script>(&plugins, ASKING.clone()).await.unwrap().keep_warm(2);
+    until("the trial start and two warm ones", async || starts.load(SeqCst) == 3).await;
+}
+
+#[tokio::test]
+async fn reuse_keeps_the_state_of_the_platform_with_the_handles() {
+    let runtime = runtime().await;
+    let (tenant, (starts, plugins)) = (runtime.tenant("shop", granted().reuse(10)).unwrap(), counting_starts(&runtime));
+    let plugin = tenant.load_plugin_with::<Script>(&plugins, ASKING.clone()).await.unwrap();
+    for expected in [2, 3] {
+        let own = plugin.call(|_, store| {
+            assert!(store.data_mut().platform_state::<u32>().is_none());
+            let starts = store.data_mut().platform_state::<Starts>().unwrap();
+            starts.own += 1;
+            Box::pin(std::future::ready(Ok(starts.own)))
+        });
+        assert_eq!(own.await, Ok(expected));
+    }
+    assert_eq!(starts.load(SeqCst), 2, "the trial start and one instance");
+}
+
 #[tokio::test]
 async fn any_guest_keeps_its_build_if_the_new_one_does_not_start() {
     let runtime = runtime().await;
     let (platform, plugins) = platform(&runtime);
-    for (kind, id) in KINDS.into_iter().zip(["a", "b", "c", "d"]) {
+    for kind in KINDS {
+        let id = &*format!("{kind:?}");
         let tenant = runtime.tenant(id, within(CallLimits::default().deadline(Duration::from_millis(200))));
         let tenant = tenant.unwrap();
         let guest = kind.load_with(&tenant, &plugins, wasm()).await.unwrap();
