@@ -78,8 +78,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true, conflicts_with_all = ["shared", "permits", "others"])]
     at_least: Option<Duration>,
 
-    /// Makes the lock survive a failover: it counts as acquired once this many replicas have it: majority, all, or a number from 1.
-    /// Without a value, the configuration decides.
+    /// Counts the lock as acquired once this many replicas have it: majority, all, or a number from 1. Without a value, the
+    /// configuration decides. The lock survives a failover if the promoted replica is one of those.
     #[allow(clippy::option_option, reason = "how clap says that a flag is absent, is there alone, or has a value")]
     #[arg(long, value_name = "REPLICAS", num_args = 0..=1, require_equals = true, value_parser = quorum)]
     quorum: Option<Option<Quorum>>,

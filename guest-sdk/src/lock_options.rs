@@ -8,8 +8,8 @@ pub enum Kind {
     /// In one key, on the server or primary that owns it.
     #[default]
     Simple,
-    /// The same, and a majority of the primary's replicas has confirmed the lock, so that it survives a failover. Needs a lease, and a
-    /// store with replicas.
+    /// The same, and a majority of the primary's replicas has confirmed the lock. The lock survives a failover if the promoted
+    /// replica is one of those. Needs a lease, and a store with replicas.
     Quorum,
 }
 

@@ -146,8 +146,8 @@ pub mod bellwether {
                 /// Whether waiters are served in the order of their arrival. Without it, only the first 16 waiters of a host process have a place
                 /// in the queue of a read-write lock or a semaphore, and the others follow as these are served.
                 pub fair: ::core::option::Option<bool>,
-                /// Whether a majority of the replicas has to confirm the lock, so that it survives a failover. True needs a lease, and the target
-                /// `one`.
+                /// Whether a majority of the replicas has to confirm the lock. The lock then survives a failover if the promoted replica is one
+                /// of those. True needs a lease, and the target `one`.
                 pub quorum: ::core::option::Option<bool>,
                 /// The longest pause between two attempts, in case a notification is lost: at least 1 ms, and less than the lease. The waiters of a
                 /// host process share these attempts.

@@ -14,9 +14,9 @@ pub enum Kind {
     #[default]
     Simple,
     /// The same, but a majority of the primary's replicas has to hold it too before it counts as acquired (or as many as
-    /// [`super::Locks::with_quorum`] sets), so that it survives a failover. Time that is added later counts only once they know
-    /// of it too. Needs a lease, and a store with replicas: a Redis Cluster, a primary behind Sentinel, or a single server with
-    /// replicas.
+    /// [`super::Locks::with_quorum`] sets). The lock survives a failover if the promoted replica is one of those. Time that is added
+    /// later counts only once they know of it too. Needs a lease, and a store with replicas: a Redis Cluster, a primary behind Sentinel,
+    /// or a single server with replicas.
     Quorum,
 }
 
