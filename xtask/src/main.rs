@@ -58,7 +58,8 @@ Examples:
   cargo xtask connector python                      a plugin forwards signed webhooks to a local API, for two tenants
   cargo xtask docs                                  the manual with a search, and the API references
   cargo xtask redis --cluster                       a local Redis Cluster to try things with, until Ctrl-C
-  cargo xtask bench                                 the README's figures; fails if round trips, allocations or bytes rise
+  cargo xtask bench                                 everyday calls; fails if round trips, allocations or bytes rise
+  cargo xtask bench --readme                        measures and writes the figures of the README and the manual
   cargo xtask bench cache --json                    speed of caches against plain commands, as JSON lines
   cargo xtask bench lock --against main             the cases of locks that became slower since this commit
   cargo xtask bench herd --rounds 5                 how often four processes compute an expired value, and how long they wait

@@ -7,6 +7,7 @@ a show, a lock and a connection of its own, and checks each price.
 - `sidecar-cpu-*` is the server's CPU time for a sale, in all its threads, against that of the axum service.
 - `sidecar-sale-*` is the time from one sale to the next, against Extism. Its host functions are those of
   `../peers/extism/src/bin/tickets/caller.rs`, on redis-py with hiredis. Both plugins encode their values themselves.
+  `…-floor` is the same time with the axum service.
 - `sidecar-memory-*` is the peak RSS of a new server after one call with 10 MB, less its RSS before that call.
 
 The callers of `-16` are threads of one process. Those of `-16-processes` have a process each, and so an interpreter lock each.
@@ -28,6 +29,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import asdict, dataclass, field
+from fnmatch import fnmatchcase
 from functools import partial
 from http.client import HTTPConnection
 from multiprocessing.connection import Connection
@@ -57,6 +59,9 @@ LOADS = [("", 1, 1), ("-16", 1, 16), ("-16-processes", 16, 1)]
 # The name, the calls of an instance, and the goals against Extism by load. The reuse is that of the templates.
 INSTANCES = [("new", 1, {"": 0.75, "-16": 0.3}), ("reuse", 1000, {"": 1.0, "-16": 0.3})]
 CPU_GOAL = 1.25
+
+# The variable that names a file which gets each figure as a line of JSON, as in `../src/measure.rs`.
+RECORD = "BELLWETHER_BENCH_RECORD"
 
 PAYLOAD = 10_000_000
 MEMORY_GOAL = 8.0
@@ -323,11 +328,17 @@ class Figure:
     def __post_init__(self) -> None:
         self.ratio = self.value / self.reference
 
-    def print(self, against: str, goal: float | None, as_json: bool) -> None:
+    def print(self, against: str, goal: float | None, args: argparse.Namespace) -> None:
+        if args.case and not any(fnmatchcase(self.case, name) for name in args.case):
+            return
         if goal is not None:
             self.goal, self.missed = f"≤ {goal:g} ×", self.ratio > goal
-        text = f"{self.case:<32}{self.value:7.0f} {self.unit}  {self.ratio:5.2f} × {against} ({self.reference:.0f} {self.unit}), goal: {self.goal}"
-        print(json.dumps(asdict(self)) if as_json else text + ", missed" * self.missed, flush=True)
+        text = f"{self.case:<38}{self.value:7.0f} {self.unit}  {self.ratio:5.2f} × {against} ({self.reference:.0f} {self.unit}), goal: {self.goal}"
+        line = json.dumps(asdict(self), ensure_ascii=False, separators=(",", ":"))
+        if record := os.environ.get(RECORD):
+            with open(record, "a", encoding="utf-8") as file:
+                print(line, file=file)
+        print(line if args.json else text + ", missed" * self.missed, flush=True)
 
 
 def take_turns(workers: list[Connection], sides: list[str], servers: dict[str, Server], rounds: int) -> tuple[dict[str, float], dict[str, float]]:
@@ -369,8 +380,9 @@ def measure_sales(args: argparse.Namespace, redis_port: int, store: str) -> None
                     case, workers = instances + load, all_workers[:processes]
                     ask(workers, [Seats(sides, [f"{case}-{process}-{thread}" for thread in range(threads)]) for process in range(processes)])
                     times, cpu = take_turns(workers, list(sides), {"serve": ours, "axum": axum}, args.rounds)
-                    Figure(f"sidecar-cpu-{case}", cpu["serve"], "µs", cpu["axum"], args.rounds).print("axum", CPU_GOAL, args.json)
-                    Figure(f"sidecar-sale-{case}", times["serve"], "µs", times["extism"], args.rounds).print("Extism", goals.get(load), args.json)
+                    Figure(f"sidecar-cpu-{case}", cpu["serve"], "µs", cpu["axum"], args.rounds).print("axum", CPU_GOAL, args)
+                    Figure(f"sidecar-sale-{case}", times["serve"], "µs", times["extism"], args.rounds).print("Extism", goals.get(load), args)
+                    Figure(f"sidecar-sale-{case}-floor", times["axum"], "µs", times["extism"], args.rounds).print("Extism", None, args)
 
 
 def measure_memory(args: argparse.Namespace, store: str) -> None:
@@ -383,7 +395,7 @@ def measure_memory(args: argparse.Namespace, store: str) -> None:
                 before = ours.memory("VmRSS")
                 ensure(caller.call(f"echo.{function}", {"data": data}) == expected, f"echo.{function} has returned other bytes")
                 growths.append(ours.memory("VmHWM") - before)
-        Figure(f"sidecar-memory-{function}", median(growths) / 1e6, "MB", PAYLOAD / 1e6, rounds).print("the bytes", MEMORY_GOAL, args.json)
+        Figure(f"sidecar-memory-{function}", median(growths) / 1e6, "MB", PAYLOAD / 1e6, rounds).print("the bytes", MEMORY_GOAL, args)
 
 
 def main() -> None:
@@ -397,6 +409,7 @@ def main() -> None:
     ]:
         parser.add_argument(option, required=True, type=lambda file: Path(file).absolute(), metavar="FILE", help=what)
     parser.add_argument("--rounds", type=int, default=7, help="how often each measurement is repeated")
+    parser.add_argument("--case", action="append", metavar="NAME", help="prints only this case, or all that begin so if it ends in `*`")
     parser.add_argument("--json", action="store_true", help="prints a line of JSON for each figure")
     args = parser.parse_args()
     for file in vars(args).values():

@@ -39,14 +39,6 @@ mod there {
             self.0.async_cache_set(key.to_owned(), value).await?;
             Ok(())
         }
-
-        /// Returns the value of an entry, or computes it, like the functions that the macro `concurrent_cached` generates.
-        pub(crate) async fn get_or_compute<F>(&self, key: &str, compute: impl FnOnce() -> F + Send) -> anyhow::Result<String>
-        where
-            F: Future<Output = String> + Send,
-        {
-            Ok(self.0.async_cache_get_or_set_with(key.to_owned(), compute).await?)
-        }
     }
 }
 
@@ -76,13 +68,6 @@ mod missing {
         }
 
         pub(crate) async fn set(&self, _key: &str, _value: String) -> anyhow::Result<()> {
-            match self.0 {}
-        }
-
-        pub(crate) async fn get_or_compute<F>(&self, _key: &str, _compute: impl FnOnce() -> F + Send) -> anyhow::Result<String>
-        where
-            F: Future<Output = String> + Send,
-        {
             match self.0 {}
         }
     }

@@ -1,5 +1,8 @@
 //! `…-round-trips`, `…-allocations`, `…-stored` and the like: the counts of a call. `counter/mod.rs` counts batches of calls.
 //!
+//! A call is counted in a process and on a server of its own, with one caller. The stored bytes are all keys and values that a first
+//! call leaves on the server, such as the fence of a released lock.
+//!
 //! Load only adds allocations, as when a guest's time slice ends, so their figure is the least batch. Round trips can also merge, so
 //! theirs is the median.
 

@@ -1,9 +1,11 @@
-//! The Zstandard component with a dictionary against the built-in zlib, on the records of Debian's package index.
+//! The Zstandard component with a dictionary, and the built-in LZ4, against the built-in zlib. The values are the records of
+//! Debian's package index.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
+use bellwether::stage::builtin::Lz4Stage;
 use bellwether::stage::component::{StageEngine, StageLimits, StageSettings};
 use bellwether::stage::{Compressor, StageChoice, Stages};
 use bytes::Bytes;
@@ -13,7 +15,11 @@ use crate::measure::{Figure, in_turn, micros};
 use crate::report::Report;
 use crate::stage::answer;
 
-pub(crate) const CASES: [&str; 3] = ["stage-size", "stage-compress", "stage-decompress"];
+/// The cases of Zstandard, and those of LZ4.
+const CASES: [[&str; 3]; 2] =
+    [["stage-size", "stage-compress", "stage-decompress"], ["stage-size-lz4", "stage-compress-lz4", "stage-decompress-lz4"]];
+const UNCOMPRESSED: &str = "stage-size-none";
+const AGAINST: &str = "the built-in zlib, native";
 
 /// How many records train the dictionary, and how many others are measured.
 const RECORDS: u32 = 3_000;
@@ -23,10 +29,14 @@ const DICTIONARY_BYTES: usize = 64 << 10;
 const MAX_VALUE: u64 = 16 << 20;
 
 pub(crate) fn run(engine: &StageEngine, component: &Path, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
+    let cases = CASES.into_iter().flatten().chain([UNCOMPRESSED]);
+    if !cases.clone().any(|case| report.wants(case)) {
+        return Ok(());
+    }
     let (training, records) = match records() {
         Ok(records) => records,
         Err(why) => {
-            for case in CASES {
+            for case in cases {
                 report.skip(case, &why);
             }
             return Ok(());
@@ -37,25 +47,33 @@ pub(crate) fn run(engine: &StageEngine, component: &Path, rounds: usize, report:
     let zstd = engine.load_with_settings("zstd", &wasm, StageLimits::default(), &settings)?;
     let zstd = zstd.compressor().context("the component has no compressor")?;
     let zlib = Stages::builtin().compressor(&StageChoice::Default)?.context("there is no default compressor")?;
-    let (zstd, zlib) = (zstd.as_ref(), zlib.stage());
+    let zlib = zlib.stage();
 
-    let (ours, theirs) = (compress(zstd, &records)?, compress(zlib, &records)?);
-    ensure!(decompress(zstd, &ours)? == records, "the decompressed records differ from the originals");
-    let writes = in_turn(rounds * 3, 1, || compress(zstd, &records).map(drop), || compress(zlib, &records).map(drop))?;
-    let reads = in_turn(rounds * 3, 1, || decompress(zstd, &ours).map(drop), || decompress(zlib, &theirs).map(drop))?;
+    let theirs = compress(zlib, &records)?;
+    for (stage, cases, goals) in [(zstd.as_ref(), CASES[0], ["≤ 0.6 ×", "≤ 1 ×"]), (&Lz4Stage, CASES[1], ["report"; 2])] {
+        let ours = compress(stage, &records)?;
+        ensure!(decompress(stage, &ours)? == records, "the decompressed records differ from the originals");
+        let writes = in_turn(rounds * 3, 1, || compress(stage, &records).map(drop), || compress(zlib, &records).map(drop))?;
+        let reads = in_turn(rounds * 3, 1, || decompress(stage, &ours).map(drop), || decompress(zlib, &theirs).map(drop))?;
 
-    let [size, compression, decompression] = CASES;
-    let plain = format!("{:.0} bytes uncompressed", mean_size(&records)?);
-    let size = Figure::new(size, "bytes", (mean_size(&ours)?, mean_size(&theirs)?), records.len()).goal("≤ 0.6 ×").of(plain);
-    let times = [(compression, writes), (decompression, reads)].map(|(case, (ours, theirs))| {
-        let each = (micros(ours) / f64::from(RECORDS), micros(theirs) / f64::from(RECORDS));
-        Figure::new(case, "µs", each, rounds * 3 * records.len()).goal("≤ 1 ×")
-    });
-    [size].into_iter().chain(times).try_for_each(|figure| report.print(&figure.against("the built-in zlib, native")))
+        let ([size, compression, decompression], [size_goal, time_goal]) = (cases, goals);
+        let size = Figure::new(size, "bytes", (mean_size(&ours)?, mean_size(&theirs)?), records.len()).goal(size_goal);
+        let times = [(compression, writes), (decompression, reads)].map(|(case, (ours, theirs))| {
+            let each = (micros(ours) / f64::from(RECORDS), micros(theirs) / f64::from(RECORDS));
+            Figure::new(case, "µs", each, rounds * 3 * records.len()).goal(time_goal)
+        });
+        [size].into_iter().chain(times).try_for_each(|figure| report.print(&figure.against(AGAINST)))?;
+    }
+    let plain = Figure::new(UNCOMPRESSED, "bytes", (mean_size(&records)?, mean_size(&theirs)?), records.len());
+    report.print(&plain.against(AGAINST).goal("report"))
 }
 
 fn compress(stage: &dyn Compressor, records: &[Bytes]) -> anyhow::Result<Vec<Bytes>> {
-    records.iter().map(|record| answer(stage.compress(record.clone()))?.context("a record was not compressed")).collect()
+    // LZ4 cannot shorten a few of the records.
+    let one = |record: &Bytes| {
+        answer(stage.compress(record.clone()))?.map_or_else(|| answer(stage.compress_always(record.clone())), Ok)
+    };
+    records.iter().map(one).collect()
 }
 
 fn decompress(stage: &dyn Compressor, payloads: &[Bytes]) -> anyhow::Result<Vec<Bytes>> {

@@ -3,6 +3,9 @@
 //! `bellwether serve` runs each handler twice: built with the present SDK, and with that of the last release. One client asks both
 //! in turn, and a figure is the mean time in the median turn. For values, instances are reused, and a request repeats one call of
 //! the SDK. The time of a request without calls is subtracted.
+//!
+//! The released SDK and its contract come from the Git history, and run on the present host. Without the history, their cases are
+//! skipped. The reference of `…-json` is JSON in the same guest, and that of `sdk-*-plugin*` is native Rust.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

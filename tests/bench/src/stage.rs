@@ -55,10 +55,7 @@ pub(crate) fn run(component: &Path, extism: Option<&Path>, rounds: usize, report
     if report.wants("stage-swap") {
         report.print(&swap(&engine, &wasm, rounds)?)?;
     }
-    if dictionary::CASES.iter().any(|case| report.wants(case)) {
-        dictionary::run(&engine, &component.with_file_name("stage_zstd.wasm"), rounds, report)?;
-    }
-    Ok(())
+    dictionary::run(&engine, &component.with_file_name("stage_zstd.wasm"), rounds, report)
 }
 
 /// An array of 16 bytes, in CBOR.

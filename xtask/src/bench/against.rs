@@ -18,7 +18,7 @@ pub(super) fn run(steps: &Steps, options: &Options, commit: &str) -> Result<()> 
         groups.retain(|what| *what != What::Load);
     }
     if groups.iter().any(|what| what.is_comparison()) {
-        steps.skip("the groups sdk and extism", "they are built only for the work tree");
+        steps.skip("the groups sdk, extism and sidecar", "they are built only for the work tree");
         groups.retain(|what| !what.is_comparison());
     }
     if groups.contains(&What::Overload) {

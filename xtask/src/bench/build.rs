@@ -7,19 +7,27 @@ use clap::ValueEnum as _;
 use xshell::{Cmd, cmd};
 
 use super::commit::Commit;
-use super::{Options, What, guests};
+use super::{Options, What, guests, sidecar};
 use crate::steps::Steps;
 use crate::{components, system_packages, templates, toolchain};
 
 /// The library is measured as a user's service builds it, and the program as `cargo install` does. See the workspace's `Cargo.toml`.
 const LIBRARY_PROFILE: &str = "service";
-pub(super) const PROGRAM_PROFILE: &str = "release";
+const PROGRAM_PROFILE: &str = "release";
 
 const EXTISM_MANIFEST: &str = "tests/bench/peers/extism/Cargo.toml";
+
+/// The published figures come from one build of wasmtime, so there the program has the library's profile. So it has in the group `sdk`.
+pub(super) fn program_profile(options: &Options) -> &'static str {
+    if options.readme { LIBRARY_PROFILE } else { PROGRAM_PROFILE }
+}
 
 /// Builds the bench of a commit or of the work tree, and returns the command that measures. The references have the same profile and
 /// allocator as what they are compared with.
 pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], commit: Option<&Commit>) -> Result<Cmd<'a>> {
+    if what == [What::Sidecar] {
+        return sidecar::bench(steps, options);
+    }
     let (shell, http, load) = (steps.shell(), what.contains(&What::Http), what.contains(&What::Load));
     if what.contains(&What::Lock) && (options.readme || !options.is_default()) {
         system_packages::ensure_for_stores(steps)?;
@@ -31,12 +39,13 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], comm
     }
 
     let components = what.iter().any(|what| options.needs_components(*what));
-    let profile = if http { PROGRAM_PROFILE } else { LIBRARY_PROFILE };
+    let profile = if http { program_profile(options) } else { LIBRARY_PROFILE };
     let cargo = commit
         .map_or_else(|| cmd!(shell, "cargo build"), |commit| commit.cargo_build(shell))
         .args(["--profile", profile, "--package=bellwether-bench", "--features=bellwether-bench/peers"])
         // The program is built together with the bench. On its own, it would give the library other features, and compile it again.
         .args((http || load || what.iter().any(|what| what.is_comparison())).then_some("--package=bellwether-cli"))
+        .args(options.readme.then_some("--package=bench-sidecar"))
         .args(http.then_some("--features=bellwether-bench/program-allocator"))
         .args((!components).then_some("--no-default-features"));
     let note = if components { " (the first time this compiles wasmtime, optimised)" } else { "" };
@@ -65,6 +74,8 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], comm
         }
         if http {
             command = command.arg("--http").arg(stage.with_file_name("bench_http.wasm")).arg("--bellwether").arg(&program);
+        }
+        if http && options.wants_some("http-hello") {
             command = command.arg("--wasmtime").arg(wasmtime(steps)?);
         }
         // These have the present SDKs, whose contract another commit may not know.
@@ -75,10 +86,7 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], comm
         }
     }
     let names = what.iter().filter_map(What::to_possible_value);
-    Ok(command
-        .args(names.map(|name| name.get_name().to_owned()))
-        .args(options.selected_cases().iter().flat_map(|case| ["--case", case.as_str()]))
-        .args(options.rounds.map(|rounds| format!("--rounds={rounds}"))))
+    Ok(command.args(names.map(|name| name.get_name().to_owned())).args(options.arguments()))
 }
 
 /// The program `wasmtime`, below the target directory. Cargo installs it if need be.
@@ -102,7 +110,9 @@ fn wasmtime(steps: &Steps) -> Result<PathBuf> {
 fn extism(steps: &Steps) -> Result<PathBuf> {
     let target = steps.target().join("peers").join("extism");
     let shell = steps.shell();
-    let build = cmd!(shell, "cargo build --release --locked --target-dir {target} --manifest-path {EXTISM_MANIFEST}");
+    // That wasmtime declares a newer Rust than this project's, but compiles with it.
+    let build = cmd!(shell, "cargo build --release --locked --target-dir {target} --manifest-path {EXTISM_MANIFEST}")
+        .arg("--ignore-rust-version");
     steps.step("building Extism, for comparison (the first time this compiles its wasmtime)", || Ok(build.run()?))?;
     Ok(target.join("release").join("bench-extism"))
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result};
 
-use super::figure::Figure;
+use super::figure::{self, Figure};
 
 pub(super) const FILE: &str = "docs/peers.svg";
 
@@ -14,9 +14,9 @@ type Bar = (&'static str, &'static str, Option<&'static str>);
 /// The heading, the words for a lower and a higher cost, and the bars.
 const GROUPS: [(&str, [&str; 2], &[Bar]); 4] = [
     (
-        "Stampede: computations of an expired value that 256 readers want",
+        "Stampede: computations of an expired value that 256 readers in 4 processes want",
         ["fewer", "more"],
-        &[("against the Rust crate cached", "herd-cold", None)],
+        &[("against the Rust crate moka in front of Redis", "herd-cold", Some("herd-moka"))],
     ),
     (
         "Hand-off: time until a waiter among 8 processes has a released lock",
@@ -64,10 +64,8 @@ pub(super) fn cases() -> impl Iterator<Item = &'static str> {
 /// An SVG file. Its scale is logarithmic, so that half the time is as long a bar as twice the time.
 pub(super) fn draw(figures: &[Figure]) -> Result<String> {
     let ratio_of = |case: &str| {
-        let ratio = figures.iter().rfind(|figure| figure.case == case).and_then(|figure| figure.ratio);
-        ratio
-            .filter(|ratio| *ratio > 0.0)
-            .with_context(|| format!("the chart needs a ratio of {case}: run the bench with --readme"))
+        let ratio = figure::find(figures, case)?.ratio.filter(|ratio| *ratio > 0.0);
+        ratio.with_context(|| format!("the chart needs a ratio of {case}: run the bench with --readme"))
     };
     let (mut body, mut y) = (String::new(), ROW);
     writeln!(
@@ -104,11 +102,11 @@ mod tests {
         let figure = |case: &str, ratio| Figure { case: case.to_owned(), ratio: Some(ratio), ..Figure::default() };
         let bars = || GROUPS.iter().flat_map(|(.., bars)| *bars);
         let mut figures: Vec<_> = bars().map(|(_, ours, _)| figure(ours, 2.0)).collect();
-        assert!(draw(&figures).is_err_and(|why| why.to_string().contains("lock-handoff-8-rslock")));
+        assert!(draw(&figures).is_err_and(|why| why.to_string().contains("herd-moka")));
         figures.extend(bars().filter_map(|(.., theirs)| Some(figure((*theirs)?, 200.0))));
         let svg = draw(&figures)?;
-        assert_eq!([r#"H580" stroke="steelblue""#, r#"H373" stroke="chocolate""#].map(|bar| svg.matches(bar).count()), [5, 7]);
-        assert_eq!([">100 × faster<", ">2.0 × slower<", ">2.0 × more<"].map(|value| svg.matches(value).count()), [5, 6, 1]);
+        assert_eq!([r#"H580" stroke="steelblue""#, r#"H373" stroke="chocolate""#].map(|bar| svg.matches(bar).count()), [6, 6]);
+        assert_eq!([">100 × faster<", ">2.0 × slower<", ">100 × fewer<"].map(|value| svg.matches(value).count()), [5, 6, 1]);
         Ok(())
     }
 }

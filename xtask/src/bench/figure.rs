@@ -9,10 +9,18 @@ pub(super) struct Figure {
     pub(super) case: String,
     pub(super) unit: String,
     pub(super) value: Option<f64>,
+    pub(super) reference: Option<f64>,
     pub(super) ratio: Option<f64>,
     #[serde(default)]
     pub(super) goal: String,
     pub(super) missed: Option<bool>,
+    pub(super) detail: Option<String>,
+}
+
+/// The last figure of a case that a page shows.
+pub(super) fn find<'a>(figures: &'a [Figure], case: &str) -> Result<&'a Figure> {
+    let found = figures.iter().rfind(|figure| figure.case == case);
+    found.with_context(|| format!("the record has no figure of {case}: run the bench with --readme"))
 }
 
 pub(super) fn parse(lines: &str) -> Result<Vec<Figure>> {

@@ -8,9 +8,11 @@ mod commit;
 mod comparison;
 mod figure;
 mod guests;
-mod readme;
+mod machine;
+mod published;
 mod selection;
 mod sidecar;
+mod template;
 mod verdict;
 
 use std::path::PathBuf;
@@ -21,26 +23,34 @@ use clap::{Args, ValueEnum};
 use self::selection::by_build;
 use self::verdict::Verdict;
 use crate::steps::{self, Steps};
+use crate::system_packages;
 
 /// The variable that names a file, to which all processes of the bench add their figures.
 const RECORD: &str = "BELLWETHER_BENCH_RECORD";
 
-/// Measures the README's everyday figures, and fails if round trips, allocations or stored bytes have risen beyond their bounds.
+/// Measures everyday calls, and fails if round trips, allocations or stored bytes have risen beyond their bounds.
 ///
 /// Builds optimised first, and prints each figure beside its raw reference of the same run. Machines are noisy: compare the ratios,
-/// and not the absolute values of two runs. Times fail a run only with --against. Open goals never do.
+/// and not the absolute values of two runs. Each file in tests/bench/src begins with the method of its cases.
+///
+/// The verdict comes last, on standard error. A run fails for a count beyond its bound in xtask/src/bench/bounds.rs, and if an
+/// everyday or bounded case has no figure. Times fail a run only with --against. Open goals are listed, and
+/// fail nothing. Counts that depend on timing or on the system have only a goal.
+///
+/// The groups herd and lock build without wasmtime. So do the cases of cache that --case names, except the two with a component.
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, reason = "flags of the command line")]
 pub(crate) struct Options {
-    /// The groups to measure, instead of the README's cases.
+    /// The groups to measure, instead of the everyday calls.
     what: Vec<What>,
-    /// Measures all groups. The first time this builds wasmtime four times.
+    /// Measures all groups, for about an hour. The first time this builds wasmtime four times.
     #[arg(long, conflicts_with_all = ["what", "cases"])]
     all: bool,
-    /// Measures all figures of the README and its chart, with one build: the default cases, the peers, and the groups sdk and extism.
+    /// Measures all published figures, for a quarter of an hour, and writes them to README.md, its chart and docs/measurements.md.
+    /// Their record becomes tests/bench/record.jsonl. With --rounds or --against, nothing is written.
     #[arg(long, conflicts_with_all = ["what", "cases", "all"])]
     readme: bool,
-    /// Measures only calls of a plugin through `serve`, against an axum service and Extism's Python SDK. --all does not have these.
+    /// Measures only the group sidecar.
     #[arg(long, conflicts_with_all = ["what", "cases", "all", "readme", "against"])]
     sidecar: bool,
     /// Prints the figures of this case only, or of all that begin so if it ends in `*`. Can be repeated.
@@ -54,12 +64,20 @@ pub(crate) struct Options {
     rounds: Option<u16>,
     /// Builds this commit like the work tree, runs both in turns, and fails if a case became slower. With --json, a line has:
     /// case, unit, verdict, before, now.
+    ///
+    /// A case is SLOWER or faster if the medians differ by over 5 %, and 95 % of all pairs of runs agree, in their values or their
+    /// ratios. It is noisy if the medians differ but the runs overlap, and otherwise the same. Chance marks about one case in a
+    /// hundred, so repeat a slower case on its own.
+    ///
+    /// The commit is copied to target/bench-against, and runs its own code of each case, with the present toolchain, profiles and
+    /// allocator. Bounds are not checked. Sizes, counts, handlers in Python and TypeScript, and the groups load, overload, sdk, extism
+    /// and sidecar are not compared.
     #[arg(long, value_name = "COMMIT")]
     against: Option<String>,
     /// How often each side of --against runs.
     #[arg(long, requires = "against", default_value_t = 5, value_parser = clap::value_parser!(u16).range(3..))]
     turns: u16,
-    /// Measures nothing, and draws the README's chart from a file with the output of --readme --json.
+    /// Measures nothing, and writes the chart and the pages as --readme does, from a record or from the output of --readme --json.
     #[arg(long, value_name = "FILE", exclusive = true)]
     chart: Option<PathBuf>,
 }
@@ -87,6 +105,8 @@ enum What {
     Sdk,
     /// What the README's plugin costs beside the same with Extism and redis-rs. The first time this builds Extism.
     Extism,
+    /// What a call of a plugin through `serve` costs, beside an axum service and Extism's Python SDK.
+    Sidecar,
     /// What a lock costs beside a bare SET NX, a hand-off beside a BLPOP, and both beside other libraries.
     Lock,
 }
@@ -94,11 +114,7 @@ enum What {
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     if let Some(record) = &options.chart {
-        let figures = figure::parse(&steps.shell().read_file(std::path::absolute(record)?)?)?;
-        return Ok(steps.shell().write_file(chart::FILE, chart::draw(&figures)?)?);
-    }
-    if options.sidecar {
-        return sidecar::run(steps, options);
+        return published::write(steps, &steps.shell().read_file(std::path::absolute(record)?)?);
     }
     let result = match &options.against {
         Some(commit) => against::run(steps, options, commit),
@@ -111,20 +127,28 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
 }
 
 fn measure_and_judge(steps: &Steps, options: &Options) -> Result<()> {
-    let folder = steps.shell().create_temp_dir()?;
-    let record = folder.path().join("figures.jsonl");
-    steps.shell().write_file(&record, "")?;
+    // The file outlasts a run that fails.
+    let record = steps.target().join("bench-record.jsonl");
+    let mut first_line = String::new();
+    if options.readme {
+        system_packages::ensure_redis(steps)?;
+        first_line = machine::figure(steps)? + "\n";
+    }
+    if options.json {
+        print!("{first_line}");
+    }
+    steps.shell().write_file(&record, &first_line)?;
     let measured = steps::all(by_build(options.groups()?).map(|what| {
         let command = build::bench(steps, options, &what, None)?.args(options.json.then_some("--json"));
         steps.step("measuring", || Ok(command.env(RECORD, &record).run()?))
     }));
-    let figures = figure::parse(&steps.shell().read_file(&record)?)?;
+    let record = steps.shell().read_file(&record)?;
     // A list of all missing cases would bury the error of a build.
-    if figures.is_empty() && measured.is_err() {
+    if record == first_line && measured.is_err() {
         return measured;
     }
     let (bounds, quoted) = options.expected()?;
-    let verdict = Verdict::of(&figures, &bounds, &quoted);
+    let verdict = Verdict::of(&figure::parse(&record)?, &bounds, &quoted);
     for (title, lines) in [("counts within their bounds", &verdict.kept), ("open goals, which fail nothing", &verdict.open_goals)]
     {
         if !lines.is_empty() {
@@ -135,6 +159,9 @@ fn measure_and_judge(steps: &Steps, options: &Options) -> Result<()> {
         }
     }
     steps::all([measured, verdict.result()])?;
+    if options.readme && options.rounds.is_none() {
+        published::write(steps, &record)?;
+    }
     let counts = if bounds.is_empty() { "none of these cases has a bound" } else { "no count is beyond its bound" };
     steps.say(&format!("passed: {counts}. To judge times, give --against."));
     Ok(())

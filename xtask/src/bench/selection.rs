@@ -4,39 +4,74 @@ use anyhow::{Result, anyhow};
 use clap::ValueEnum as _;
 
 use super::bounds::{self, Bound};
-use super::{Options, What, chart, readme};
+use super::{Options, What, published};
 use crate::components;
 
 /// The only cases of the group `cache` that need wasmtime.
 const CACHE_CASES_WITH_COMPONENTS: [&str; 2] = ["cache-throughput-64-zlib", "cache-distant-increment-stage"];
 
-/// Separates the groups of the library from that of the program, which has another profile and allocator.
+/// The times that the default run measures.
+const EVERYDAY: [&str; 13] = [
+    "plugin-readme-whole",
+    "plugin-readme-whole-64",
+    "plugin-readme-whole-network",
+    "lock-acquire-release",
+    "lock-tasks-64",
+    "lock-acquire-release-network",
+    "cache-compute-hit",
+    "cache-compute-hit-64-keys",
+    "cache-compute-hit-network",
+    "cache-compute-hit-64",
+    "cache-compute-miss-first",
+    "cache-compute-miss-first-64",
+    "cache-compute-miss-first-network",
+];
+
+/// The packages of the README's plugin and serializer.
+const README_COMPONENTS: [&str; 2] = ["example-tickets", "example-rmp"];
+
+/// Separates the groups of the library from those of the program, each of which has a build of its own.
 pub(super) fn by_build(groups: Vec<What>) -> impl Iterator<Item = Vec<What>> {
-    let (program, library): (Vec<_>, Vec<_>) = groups.into_iter().partition(|what| *what == What::Http);
-    [library, program].into_iter().filter(|what| !what.is_empty())
+    let (program, library): (Vec<_>, Vec<_>) = groups.into_iter().partition(|what| matches!(what, What::Http | What::Sidecar));
+    [library].into_iter().chain(program.into_iter().map(|what| vec![what])).filter(|what| !what.is_empty())
 }
 
 impl What {
     /// Whether it compares with the released SDKs or with Extism. These groups take too long to build for the default run.
     pub(super) fn is_comparison(self) -> bool {
-        matches!(self, Self::Sdk | Self::Extism)
+        matches!(self, Self::Sdk | Self::Extism | Self::Sidecar)
     }
 }
 
 impl Options {
-    /// Whether no group or case is named, so that the run has cases of the README.
+    /// Whether no group or case is named, so that the run has the everyday cases.
     pub(super) fn is_default(&self) -> bool {
-        !self.all && self.what.is_empty() && self.cases.is_empty()
+        !(self.all || self.readme || self.sidecar) && self.what.is_empty() && self.cases.is_empty()
     }
 
     /// The names and patterns for the bench. Without any, it measures whole groups.
     pub(super) fn selected_cases(&self) -> Vec<String> {
-        if !self.is_default() {
+        if !self.is_default() && !self.readme {
             return self.cases.clone();
         }
         let counts = bounds::everyday().filter(|_| self.against.is_none()).map(|bound| bound.case);
-        let comparisons = ["sdk-*", "extism-*"].into_iter().chain(chart::cases()).filter(|_| self.readme);
-        everyday_cases().chain(comparisons).map(str::to_owned).chain(counts).collect()
+        self.required().into_iter().map(str::to_owned).chain(counts).collect()
+    }
+
+    /// The cases that must not be skipped. Others can be, for example if Node.js is missing.
+    fn required(&self) -> Vec<&'static str> {
+        if self.readme { published::cases().collect() } else { EVERYDAY.to_vec() }
+    }
+
+    /// The arguments that every program of the bench takes.
+    pub(super) fn arguments(&self) -> impl Iterator<Item = String> {
+        let cases = self.selected_cases().into_iter().map(|case| format!("--case={case}"));
+        cases.chain(self.rounds.map(|rounds| format!("--rounds={rounds}")))
+    }
+
+    /// Whether any case that begins so can be selected.
+    pub(super) fn wants_some(&self, begin: &str) -> bool {
+        self.wants(begin) || self.selected_cases().iter().any(|name| name.starts_with(begin))
     }
 
     pub(super) fn wants(&self, case: &str) -> bool {
@@ -55,12 +90,14 @@ impl Options {
     }
 
     pub(super) fn components(&self, groups: &[What]) -> &'static [&'static str] {
-        if self.is_default() || groups.iter().all(|what| what.is_comparison()) { &readme::COMPONENTS } else { &components::BENCH }
+        if self.is_default() || groups.iter().all(|what| what.is_comparison()) { &README_COMPONENTS } else { &components::BENCH }
     }
 
     /// What to measure: everything, or what is named, or else what the cases are of.
     pub(super) fn groups(&self) -> Result<Vec<What>> {
-        let named = if self.what.is_empty() {
+        let named = if self.sidecar {
+            vec![What::Sidecar]
+        } else if self.what.is_empty() {
             self.selected_cases().iter().map(|case| group_of(case)).collect::<Result<_>>()?
         } else {
             self.what.clone()
@@ -68,12 +105,12 @@ impl Options {
         Ok(What::value_variants().iter().copied().filter(|what| self.all || named.contains(what)).collect())
     }
 
-    /// The bounds and the cases of the README for which this run must have a figure.
+    /// The bounds and the further cases for which this run must have a figure.
     pub(super) fn expected(&self) -> Result<(Vec<Bound>, Vec<&'static str>)> {
         let groups = self.groups()?;
         let is_measured = |case: &str| self.wants(case) && group_of(case).is_ok_and(|what| groups.contains(&what));
         let bounds = bounds::all().filter(|bound| is_measured(&bound.case)).collect();
-        Ok((bounds, readme::cases().filter(|case| is_measured(case)).collect()))
+        Ok((bounds, self.required().into_iter().filter(|case| is_measured(case)).collect()))
     }
 
     /// What the default run does not measure, in words.
@@ -81,16 +118,10 @@ impl Options {
         let groups = self.groups()?;
         let [partly, wholly] = [true, false].map(|has_run| {
             let some = What::value_variants().iter().filter(|what| groups.contains(what) == has_run);
-            let some = some.filter(|what| !(has_run && what.is_comparison()));
             some.filter_map(What::to_possible_value).map(|name| name.get_name().to_owned()).collect::<Vec<_>>().join(", ")
         });
         Ok(format!("left out: the groups {wholly}, and the other cases of {partly}. Name a group, or give --readme or --all."))
     }
-}
-
-/// The README's cases that the default run has.
-fn everyday_cases() -> impl Iterator<Item = &'static str> {
-    readme::cases().filter(|case| !group_of(case).is_ok_and(What::is_comparison))
 }
 
 fn group_of(case: &str) -> Result<What> {
@@ -125,24 +156,27 @@ mod tests {
     fn default_selection_needs_one_build_and_names_the_rest() -> Result<()> {
         let default = options("--json --rounds 1")?;
         assert!(by_build(default.groups()?).eq([[What::Cache, What::Guest, What::Lock]]));
-        assert!(
-            default
-                .left_out()?
-                .contains("stage, herd, tenants, overload, http, load, sdk, extism, and the other cases of cache, guest, lock")
-        );
-        assert!(everyday_cases().eq(default.expected()?.1) && !default.wants("cache-hit"));
+        assert!(default.left_out()?.contains(
+            "stage, herd, tenants, overload, http, load, sdk, extism, sidecar, and the other cases of cache, guest, lock"
+        ));
+        assert!(default.expected()?.1 == EVERYDAY && !default.wants("cache-hit"));
+        assert!(EVERYDAY.iter().all(|case| published::cases().any(|published| published == *case)));
         assert!(bounds::everyday().map(|bound| bound.case).eq(bounded("")?));
-        assert!(everyday_cases().eq(options("--against main")?.selected_cases()));
+        assert_eq!(options("--against main")?.selected_cases(), EVERYDAY);
         Ok(())
     }
 
     #[test]
-    fn selection_of_the_readme_has_its_whole_table_in_one_build() -> Result<()> {
+    fn selection_of_the_readme_has_all_published_cases_and_needs_no_wasmtime_serve() -> Result<()> {
         let whole = options("--readme")?;
-        assert!(by_build(whole.groups()?).eq([[What::Cache, What::Herd, What::Guest, What::Sdk, What::Extism, What::Lock]]));
-        assert!(readme::cases().eq(whole.expected()?.1) && whole.wants("sdk-python-get") && !whole.wants("cache-take"));
-        assert!(chart::cases().all(|case| whole.wants(case)));
-        assert_eq!(bounded("--readme")?, bounded("")?);
+        assert!(by_build(whole.groups()?).skip(1).eq([[What::Http], [What::Sidecar]]));
+        assert!(published::cases().eq(whole.expected()?.1) && !whole.wants("cache-sweep-p99"));
+        let bounds = bounded("--readme")?;
+        assert!(bounded("")?.iter().all(|case| bounds.contains(case)));
+        assert!(!whole.wants_some("http-hello"));
+        for line in ["http", "--case http*", "--case http-hello-0.3"] {
+            assert!(options(line)?.wants_some("http-hello"), "{line}");
+        }
         Ok(())
     }
 
@@ -163,6 +197,7 @@ mod tests {
         assert_eq!(bounded("--case cache-update*")?, of("cache-update"));
         assert!(bounded("herd")?.is_empty() && bounded("--case cache-update")?.is_empty());
         assert!(bounded("--case nothing").is_err());
+        assert!(by_build(options("--sidecar")?.groups()?).eq([[What::Sidecar]]));
         Ok(())
     }
 }

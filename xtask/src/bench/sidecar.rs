@@ -1,10 +1,10 @@
-//! Builds and runs the benchmark of plugins that `serve` offers. `tests/bench/sidecar/measure.py` has its method.
+//! Builds the benchmark of plugins that `serve` offers. `tests/bench/sidecar/measure.py` has its method.
 
 use anyhow::Result;
-use xshell::cmd;
+use xshell::{Cmd, cmd};
 
 use super::Options;
-use super::build::{PROGRAM_PROFILE, extism_plugin};
+use super::build::{extism_plugin, program_profile};
 use crate::python_tools::PythonTools;
 use crate::steps::Steps;
 use crate::{components, system_packages};
@@ -14,19 +14,21 @@ const SCRIPT: &str = "tests/bench/sidecar/measure.py";
 /// The measured versions. `extism-sys` is Extism's core.
 const PEERS: [&str; 4] = ["extism==1.1.1", "extism-sys==1.41.0", "hiredis==3.5.0", "redis==8.1.0"];
 
-pub(super) fn run(steps: &Steps, options: &Options) -> Result<()> {
+/// Returns the command that measures.
+pub(super) fn bench<'a>(steps: &'a Steps, options: &Options) -> Result<Cmd<'a>> {
     system_packages::ensure_for_stores(steps)?;
     let python = steps.step("installing Extism and redis-py, and checking the script", || {
         let tools = PythonTools::install(steps, &steps.target().join("peers").join("sidecar"), &PEERS)?;
         tools.lint(steps, SCRIPT)?;
         Ok(tools.program("python"))
     })?;
-    let shell = steps.shell();
-    // In one build, both servers have the same code of the library.
-    let build = cmd!(shell, "cargo build --profile {PROGRAM_PROFILE} --package bellwether-cli --package bench-sidecar");
-    steps.step("building the servers (the first time this compiles wasmtime, optimised)", || Ok(build.run()?))?;
-    let (programs, plugins) =
-        (steps.target().join(PROGRAM_PROFILE), components::build(steps, &["example-tickets", "test-json"])?);
+    let (shell, profile) = (steps.shell(), program_profile(options));
+    // In one build, both servers have the same code of the library. With --readme, they are built together with the bench.
+    if !options.readme {
+        let build = cmd!(shell, "cargo build --profile {profile} --package bellwether-cli --package bench-sidecar");
+        steps.step("building the servers (the first time this compiles wasmtime, optimised)", || Ok(build.run()?))?;
+    }
+    let (programs, plugins) = (steps.target().join(profile), components::build(steps, &["example-tickets", "test-json"])?);
     let files = [
         ("--bellwether", programs.join("bellwether")),
         ("--axum", programs.join("bench-sidecar")),
@@ -34,10 +36,8 @@ pub(super) fn run(steps: &Steps, options: &Options) -> Result<()> {
         ("--echo", plugins.of("test-json")),
         ("--extism-tickets", extism_plugin(steps)?),
     ];
-    let command = files
+    Ok(files
         .into_iter()
         .fold(cmd!(shell, "{python} {SCRIPT}"), |command, (option, file)| command.arg(option).arg(file))
-        .args(options.rounds.map(|rounds| format!("--rounds={rounds}")))
-        .args(options.json.then_some("--json"));
-    steps.step("measuring", || Ok(command.run()?))
+        .args(options.arguments()))
 }

@@ -30,7 +30,7 @@ impl Verdict {
                 None => verdict.failures.push(missing(case, "bounds.rs")),
             }
         }
-        verdict.failures.extend(quoted.iter().filter(|case| value(case).is_none()).map(|case| missing(case, "readme.rs")));
+        verdict.failures.extend(quoted.iter().filter(|case| value(case).is_none()).map(|case| missing(case, "published.rs")));
         for Figure { case, unit, value, ratio, goal, .. } in figures.iter().filter(|figure| figure.missed == Some(true)) {
             let [value, ratio] = [value, ratio].map(|number| number.unwrap_or(f64::NAN));
             verdict.open_goals.push(format!("{case:<44} {value:>8.1} {unit:<8} {ratio:>7.3} ×, goal {goal}"));

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use axum::Router;
+use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
 use axum::routing::post;
 use axum::serve::ListenerExt as _;
-use axum::{Json, Router};
 use bellwether::guest::Grant;
 use bellwether::runtime::{CallLimits, GuestPolicy, Plugin, Runtime};
 use serde::{Deserialize, Serialize};
@@ -64,12 +66,13 @@ async fn main() -> Result<()> {
     Ok(axum::serve(listener.tap_io(|stream| drop(stream.set_nodelay(true))), app).await?)
 }
 
-async fn sell(
-    State(plugin): State<Arc<Plugin<wit::Shop>>>,
-    Json(Arguments { show }): Json<Arguments>,
-) -> Result<Json<Outcome>, (StatusCode, String)> {
-    match bellwether::call!(plugin, call_sell(&show)).await {
-        Ok(price) => Ok(Json(price.map_or_else(Outcome::Err, Outcome::Ok))),
-        Err(why) => Err((StatusCode::INTERNAL_SERVER_ERROR, why.to_string())),
-    }
+async fn sell(State(plugin): State<Arc<Plugin<wit::Shop>>>, body: Bytes) -> Result<impl IntoResponse, (StatusCode, String)> {
+    let Arguments { show } = serde_json::from_slice(&body).map_err(failed)?;
+    let price = bellwether::call!(plugin, call_sell(&show)).await.map_err(failed)?;
+    let json = serde_json::to_vec(&price.map_or_else(Outcome::Err, Outcome::Ok)).map_err(failed)?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], json))
+}
+
+fn failed(why: impl std::fmt::Display) -> (StatusCode, String) {
+    (StatusCode::INTERNAL_SERVER_ERROR, why.to_string())
 }

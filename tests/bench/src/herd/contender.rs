@@ -9,8 +9,9 @@ use clap::ValueEnum;
 use rustix::time::ClockId;
 use tokio::time::sleep;
 
+#[cfg(feature = "peers")]
+use super::moka::Moka;
 use super::{COMPUTES, EXPIRES};
-use crate::cached::Cached;
 use crate::processes::monotonic;
 
 /// The kind of cache, and how it is used.
@@ -20,8 +21,8 @@ pub(crate) enum Contender {
     Hot,
     /// Ours without herd protection, used by `get_or_try_insert_with`. An expired value is deleted.
     Cold,
-    /// The crate `cached`, used like its macros do. An expired value is deleted.
-    Cached,
+    /// The crate `moka` in front of Redis. An expired value is deleted.
+    Moka,
 }
 
 impl Contender {
@@ -30,7 +31,7 @@ impl Contender {
         match self {
             Self::Hot => "hot",
             Self::Cold => "cold",
-            Self::Cached => "cached",
+            Self::Moka => "moka",
         }
     }
 }
@@ -40,11 +41,14 @@ impl Contender {
 pub(super) enum CacheClient {
     Hot(Cache),
     Cold(Cache),
-    Cached(Cached),
+    #[cfg(feature = "peers")]
+    Moka(Moka),
 }
 
 /// When a computation began and ended, on the monotonic clock.
 pub(super) type Computed = (Duration, Duration);
+
+pub(super) const WITHOUT_PEERS: &str = "this program was built without the feature `peers`";
 
 const KEY: &str = "entry";
 
@@ -66,7 +70,10 @@ impl CacheClient {
                 Self::Hot(cache)
             }
             Contender::Cold => Self::Cold(open(None).await?),
-            Contender::Cached => Self::Cached(Cached::open(url, &name, Some(EXPIRES), false).await?),
+            #[cfg(feature = "peers")]
+            Contender::Moka => Self::Moka(Moka::open(url).await?),
+            #[cfg(not(feature = "peers"))]
+            Contender::Moka => anyhow::bail!("{WITHOUT_PEERS}"),
         })
     }
 
@@ -89,8 +96,9 @@ impl CacheClient {
                 let compute = async || Ok::<_, Infallible>(compute().await);
                 cache.get_or_try_insert_with(KEY, compute).await.map_err(|why: ComputeError<Infallible>| why)?;
             }
-            Self::Cached(cache) => {
-                cache.get_or_compute(KEY, compute).await?;
+            #[cfg(feature = "peers")]
+            Self::Moka(cache) => {
+                cache.get_or_compute(KEY, compute()).await?;
             }
         }
         Ok(computed)

@@ -1,10 +1,12 @@
-//! `herd-hot`, `herd-cold` and `herd-p99`: how often an expired value is computed when many readers need it, and how long they
-//! wait.
+//! `herd-hot`, `herd-cold`, `herd-moka` and `herd-p99*`: how often an expired value is computed when many readers need it, and how
+//! long they wait.
 //!
 //! [`PROCESSES`] processes with [`READERS`] readers each read one entry on one server. Computing its value takes [`COMPUTES`],
 //! and it expires after [`EXPIRES`]. The reads of a reader are [`PACE`] apart, and those of all readers are spread evenly. That
 //! makes about 5,100 reads per second, far below the limit of the server, so latencies contain no queueing. The computation is a
 //! pause, which uses no processor time. All caches are measured in the same way, one after the other.
+//!
+//! A further computation is one too many if it begins before the first value of the same expiry has itself expired.
 
 use std::time::Duration;
 
@@ -12,14 +14,15 @@ use anyhow::Context as _;
 use bellwether_tests::Server;
 use tokio::time::timeout;
 
-use self::contender::Contender;
+use self::contender::{Contender, WITHOUT_PEERS};
 use self::tally::Tally;
-use crate::cached::Cached;
 use crate::measure::{Figure, micros, percentile};
 use crate::processes::{Workers, this_program};
 use crate::report::Report;
 
 mod contender;
+#[cfg(feature = "peers")]
+mod moka;
 pub(crate) mod reader;
 mod tally;
 
@@ -38,35 +41,24 @@ const EXPIRES: Duration = Duration::from_secs(1);
 /// All computations for one expiry end within this time after the first one, because they began before that ended.
 const SETTLE: Duration = Duration::from_millis(500);
 
-const HOT: &str = "herd-hot";
-const COLD: &str = "herd-cold";
-const P99: &str = "herd-p99";
-const P99_CACHED: &str = "herd-p99-cached";
+/// Each cache with the case and the goal of its computations, and those of its slowest reads.
+const CASES: [(Contender, [(&str, &str); 2]); 3] = [
+    (Contender::Hot, [("herd-hot", "exactly 1"), ("herd-p99", "≤ 3 ×")]),
+    (Contender::Cold, [("herd-cold", "exactly 1"), ("herd-p99-cold", "report")]),
+    (Contender::Moka, [("herd-moka", "report"), ("herd-p99-moka", "report")]),
+];
 
 /// Measures the selected cases over this many expiries.
 pub(crate) async fn run(server: &Server, expiries: usize, report: &mut Report) -> anyhow::Result<()> {
-    let computations = report.wants(HOT) || report.wants(COLD);
-    let peer = if computations || report.wants(P99_CACHED) {
-        // If the crate is not available, the error is reported once, and not by every process.
-        let peer = match Cached::open(&server.url(), "bench-herd", None, false).await {
-            Ok(_) => herd(Contender::Cached, server, expiries).await,
-            Err(why) => Err(why),
-        };
-        peer.inspect_err(|why| report.skip(P99_CACHED, why)).ok()
-    } else {
-        None
-    };
-    if report.wants(HOT) || report.wants(P99) {
-        let hot = herd(Contender::Hot, server, expiries).await?;
-        report.print(&computed(HOT, &hot, peer.as_ref()))?;
-        report.print(&waited(P99, &hot).goal("≤ 3 ×"))?;
-    }
-    if report.wants(COLD) {
-        let cold = herd(Contender::Cold, server, expiries).await?;
-        report.print(&computed(COLD, &cold, peer.as_ref()))?;
-    }
-    if let Some(peer) = &peer {
-        report.print(&waited(P99_CACHED, peer).goal("report"))?;
+    for (contender, [(count, count_goal), (p99, p99_goal)]) in CASES {
+        if contender == Contender::Moka && !cfg!(feature = "peers") {
+            report.skip(count, &WITHOUT_PEERS);
+            report.skip(p99, &WITHOUT_PEERS);
+        } else if report.wants(count) || report.wants(p99) {
+            let tally = herd(contender, server, expiries).await?;
+            report.print(&computed(count, &tally).goal(count_goal))?;
+            report.print(&waited(p99, &tally).goal(p99_goal))?;
+        }
     }
     Ok(())
 }
@@ -101,16 +93,11 @@ async fn herd(contender: Contender, server: &Server, expiries: usize) -> anyhow:
 }
 
 /// Returns a figure of the computations per expiry.
-fn computed(case: &str, ours: &Tally, peer: Option<&Tally>) -> Figure {
-    let (reference, against) = match peer {
-        Some(peer) => (peer.mean(), "the crate `cached`, mean over as many expiries"),
-        None => (1.0, "the minimum"),
-    };
-    let figure = Figure::new(case, "times", (ours.mean(), reference), ours.expiries());
-    let mut reads = ours.reads(|_| true);
+fn computed(case: &str, tally: &Tally) -> Figure {
+    let mut reads = tally.reads(|_| true);
     let [p50, p99] = [50, 99].map(|percent| micros(percentile(&mut reads, percent)));
-    let detail = format!("at most {}; {} reads, p50 {p50:.0} µs, p99 {p99:.0} µs", ours.worst(), reads.len());
-    figure.against(against).goal("exactly 1").of(detail)
+    let detail = format!("at most {}; {} reads, p50 {p50:.0} µs, p99 {p99:.0} µs", tally.worst(), reads.len());
+    Figure::new(case, "times", (tally.mean(), 1.0), tally.expiries()).against("the minimum").of(detail)
 }
 
 /// Returns a figure of the slowest reads during computations, compared with the rest of the time.

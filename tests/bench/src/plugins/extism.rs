@@ -3,7 +3,7 @@
 //! Each service has a process, and they take turns. A figure is the time from one sale to the next, in the median turn. Extism runs
 //! twice: with a connection for each caller, and with one that all share. The faster of the two is the reference.
 //!
-//! The end of a turn lets all waiters through, so the p99 of a call understates how long an unfair lock can starve one.
+//! The end of a turn lets all waiters through, so the p99 of a call (`…-p99`) understates how long an unfair lock can starve one.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -40,7 +40,7 @@ const BASE_PRICE: u64 = 40;
 pub(crate) async fn run(ours: &Path, host: &Path, theirs: &Path, rounds: usize, report: &mut Report) -> Result<()> {
     for ((instances, reuse), (distance, goal)) in INSTANCES.into_iter().flat_map(|it| DISTANCES.map(|distance| (it, distance))) {
         let cases = LOADS.map(|(load, callers, shows)| (format!("extism-{instances}{load}{distance}"), callers, shows));
-        let cases: Vec<_> = cases.into_iter().filter(|(case, ..)| report.wants(case)).collect();
+        let cases: Vec<_> = cases.into_iter().filter(|(case, ..)| report.wants(case) || report.wants(&p99(case))).collect();
         let Some((first, ..)) = cases.first() else { continue };
         let server = Server::start()?;
         let route = Route::of(first, &server.url()).await?;
@@ -56,7 +56,9 @@ pub(crate) async fn run(ours: &Path, host: &Path, theirs: &Path, rounds: usize, 
             let mut sides =
                 [0, 1, 2].map(|side| Side::new((0..callers).map(|caller| format!("show-{number}{side}-{}", caller % shows))));
             take_turns(&mut services, &mut sides, rounds).await.with_context(|| format!("cannot measure {case}"))?;
-            report.print(&figure(case, sides, rounds).goal(goal))?;
+            let [interval, slowest] = figures(&case, sides, rounds);
+            report.print(&interval.goal(goal))?;
+            report.print(&slowest.goal("report"))?;
         }
     }
     Ok(())
@@ -77,15 +79,19 @@ async fn take_turns(services: &mut Workers, sides: &mut [Side], rounds: usize) -
     Ok(())
 }
 
-fn figure(case: String, sides: [Side; 3], rounds: usize) -> Figure {
+fn p99(case: &str) -> String {
+    format!("{case}-p99")
+}
+
+fn figures(case: &str, sides: [Side; 3], rounds: usize) -> [Figure; 2] {
     let [ours, own, shared] = sides.map(|mut side| (median(&mut side.intervals), percentile(&mut side.calls, 99)));
     let (theirs, other, against) = if own <= shared {
         (own, shared, "Extism with a connection for each caller")
     } else {
         (shared, own, "Extism with a shared connection")
     };
-    let detail = format!("the other way {:.1?}; p99 of a call {:.1?}, reference {:.1?}", other.0, ours.1, theirs.1);
-    Figure::of_times(case, (ours.0, theirs.0), rounds).against(against).of(detail)
+    let interval = Figure::of_times(case, (ours.0, theirs.0), rounds).of(format!("the other way {:.1?}", other.0));
+    [interval, Figure::of_times(p99(case), (ours.1, theirs.1), rounds)].map(|figure| figure.against(against))
 }
 
 /// As in `readme_service/turn.rs`.
