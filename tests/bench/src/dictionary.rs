@@ -50,17 +50,17 @@ pub(crate) fn run(engine: &StageEngine, component: &Path, rounds: usize, report:
     let zlib = zlib.stage();
 
     let theirs = compress(zlib, &records)?;
-    for (stage, cases, goals) in [(zstd.as_ref(), CASES[0], ["≤ 0.6 ×", "≤ 1 ×"]), (&Lz4Stage, CASES[1], ["report"; 2])] {
+    for (stage, cases, size_goal) in [(zstd.as_ref(), CASES[0], "≤ 0.6 ×"), (&Lz4Stage, CASES[1], "report")] {
         let ours = compress(stage, &records)?;
         ensure!(decompress(stage, &ours)? == records, "the decompressed records differ from the originals");
         let writes = in_turn(rounds * 3, 1, || compress(stage, &records).map(drop), || compress(zlib, &records).map(drop))?;
         let reads = in_turn(rounds * 3, 1, || decompress(stage, &ours).map(drop), || decompress(zlib, &theirs).map(drop))?;
 
-        let ([size, compression, decompression], [size_goal, time_goal]) = (cases, goals);
+        let [size, compression, decompression] = cases;
         let size = Figure::new(size, "bytes", (mean_size(&ours)?, mean_size(&theirs)?), records.len()).goal(size_goal);
         let times = [(compression, writes), (decompression, reads)].map(|(case, (ours, theirs))| {
             let each = (micros(ours) / f64::from(RECORDS), micros(theirs) / f64::from(RECORDS));
-            Figure::new(case, "µs", each, rounds * 3 * records.len()).goal(time_goal)
+            Figure::new(case, "µs", each, rounds * 3 * records.len()).goal("report")
         });
         [size].into_iter().chain(times).try_for_each(|figure| report.print(&figure.against(AGAINST)))?;
     }

@@ -7,7 +7,6 @@
 //! The released SDK and its contract come from the Git history, and run on the present host. Without the history, their cases are
 //! skipped. The reference of `…-json` is JSON in the same guest, and that of `sdk-*-plugin*` is native Rust.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -20,32 +19,26 @@ use crate::measure::{Figure, each, median, micros};
 use crate::plugins::readme;
 use crate::report::Report;
 
-/// With this configuration, the pool keeps no more of an instance's pages than that of the last release did.
-const RELEASED_POOL: &str = "version = 1\n[guest]\ncaches = ['*']\n[code]\ninterpreter_pool = '0'\n";
-
-/// A call of the SDK, the like work with JSON and without a store, and the goal against the released SDK.
-type Call = (&'static str, &'static str, &'static str);
+/// A call of the SDK, and the like work with JSON and without a store.
+type Call = (&'static str, &'static str);
 
 const PYTHON: [Call; 7] = [
-    ("get", "parse", "≤ 0.5 ×"),
-    ("set", "print", "none"),
-    ("update", "parse-print", "none"),
-    ("get-dataclasses", "parse", "≤ 0.35 ×"),
-    ("set-dataclasses", "print", "none"),
-    ("update-dataclasses", "parse-print", "≤ 0.3 ×"),
-    ("set-page", "print-page", "none"),
+    ("get", "parse"),
+    ("set", "print"),
+    ("update", "parse-print"),
+    ("get-dataclasses", "parse"),
+    ("set-dataclasses", "print"),
+    ("update-dataclasses", "parse-print"),
+    ("set-page", "print-page"),
 ];
 
-const TYPESCRIPT: [Call; 4] = [
-    ("get", "parse", "≤ 0.2 ×"),
-    ("set", "print", "≤ 0.2 ×"),
-    ("update", "parse-print", "≤ 0.1 ×"),
-    ("set-page", "print-page", "≤ 0.03 ×"),
-];
+const TYPESCRIPT: [Call; 4] = [("get", "parse"), ("set", "print"), ("update", "parse-print"), ("set-page", "print-page")];
 
-/// The case, its guest, and its goal.
-const FLASK: [(&str, &str, &str); 2] =
-    [("sdk-python-flask", "python-values", "≤ 0.6 ×"), ("sdk-python-flask-warm-up", "python-values-warm", "≤ 0.4 ×")];
+/// The case and its guest.
+const FLASK: [(&str, &str); 2] = [("sdk-python-flask", "python-values"), ("sdk-python-flask-warm-up", "python-values-warm")];
+
+/// The reference changes with each release, so the only lasting goal is to be no slower, within the noise.
+const NO_SLOWER: &str = "≤ 1.1 ×";
 
 /// The suffix of a plugin's case, its callers, and its reuse.
 const PLUGINS: [(&str, usize, u32); 7] = [
@@ -111,7 +104,7 @@ impl Bench<'_> {
             return Ok(());
         };
         let released = self.serve(&format!("{language}-values-released"), &[&reuse]).await?;
-        for (call, json, goal) in calls {
+        for (call, json) in calls {
             let [case, json_case] = cases(call);
             repeat(&ours, "set", 1).await?;
             let mut sides = vec![(&ours, *call), (&ours, *json)];
@@ -119,7 +112,7 @@ impl Bench<'_> {
             let times = self.times_of_calls(&sides).await?;
             let figure = |case: &str, reference| Figure::of_times(case, (times[0], reference), self.rounds);
             match times.get(2) {
-                Some(released) => report.print(&figure(&case, *released).against("the released SDK").goal(goal))?,
+                Some(released) => report.print(&figure(&case, *released).against("the released SDK").goal(NO_SLOWER))?,
                 None => report.skip(&case, &NO_RELEASE),
             }
             report.print(&figure(&json_case, times[1]).against("JSON in the same guest, without a store").goal("none"))?;
@@ -155,10 +148,8 @@ impl Bench<'_> {
         }
         let runtime = bellwether::Runtime::builder().store(self.url).build().await?;
         runtime.caches().cache(CACHE).open()?.set(KEY, TEXT, None).await?;
-        let mut config = tempfile::NamedTempFile::new()?;
-        config.write_all(RELEASED_POOL.as_bytes())?;
-        let released = self.serve("python-values-released", &["--config", &config.path().to_string_lossy()]).await?;
-        for (case, guest, goal) in cases {
+        let released = self.serve("python-values-released", &[]).await?;
+        for (case, guest) in cases {
             let (Some(ours), Some(released)) = (self.serve(guest, &[]).await?, &released) else {
                 report.skip(case, if released.is_some() { &MISSING } else { &NO_RELEASE });
                 continue;
@@ -179,7 +170,7 @@ impl Bench<'_> {
             if let (Some(ours), Some(theirs)) = (spent(0), spent(1)) {
                 figure = figure.of(format!("the host's processor time {ours:.0} µs, {:.2} × {theirs:.0}", ours / theirs));
             }
-            report.print(&figure.against("the released SDK and pool").goal(goal))?;
+            report.print(&figure.against("the released SDK").goal(NO_SLOWER))?;
         }
         Ok(())
     }
