@@ -87,7 +87,7 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [async ({ server }) => (await fetch(`${server}/echo`, { integrity: "sha256-AAAA" })).status, 200],
     [() => fetch("data:,a"), "throws TypeError"],
   ],
-  "A field of a `FormData` with a file name can be bytes or a text. Without a name, a stream and a `Buffer` that is no text throw.": [
+  "A field of a `FormData` with a file name can be bytes or a text. A stream throws. Without a name, so does a `Buffer` that is no text.": [
     [() => fieldOf(Buffer.from([255, 10]), "a.png"), ["a.png", "application/octet-stream", 255, 10]],
     [() => fieldOf("\n", { filename: "a.csv", contentType: "text/csv" }), ["a.csv", "text/csv", 10]],
     ...["", null, 0, {}].map((none): [Call, unknown] => [() => fieldOf("b", none), "b"]),
