@@ -159,6 +159,20 @@ fn request_has_the_same_outcome_in_all_four_ways() {
 }
 
 #[test]
+fn upload_that_is_lost_after_an_early_success_is_not_logged() {
+    let backend = Backend::with(answer);
+    for guest in ["test-http-0-2", "test-http"] {
+        let serving = serving(&backend, guest);
+        let outcome = relay(&serving, ("http", &backend.plain), "PUT /early/200/20000 parts=1000 size=4096 pause=10");
+        let notes = serving.notes();
+        assert!(
+            outcome == "200 early; the upload failed" && !notes.contains("connection terminated"),
+            "{guest}: {outcome}; {notes}"
+        );
+    }
+}
+
+#[test]
 fn requests_beyond_the_streams_of_a_connection_reach_their_server() {
     let backend = Backend::with(answer);
     let (serving, way) = (serving(&backend, "test-http"), ("https", &*backend.secure));

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use http::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION, TRANSFER_ENCODING};
 use http::{Method, Request, Response, Uri};
 use http_body::Body as _;
@@ -89,7 +90,7 @@ impl Outgoing {
         Ok((OpenRequest::new(requests, target, policy, &connections.account, &call)?, call.caller.clone()))
     }
 
-    fn start(&mut self, request: Request<WasiBody>, options: RequestOptions) -> Sending {
+    fn start(&mut self, request: Request<WasiBody>, options: RequestOptions, has_result: bool) -> Sending {
         let (open, caller) = match self.open_request(request.uri()) {
             Ok(opened) => opened,
             Err(why) => {
@@ -105,8 +106,8 @@ impl Outgoing {
                 None => sender.send(request, options, Arc::clone(&open), &open.requests).await?,
             };
             let done: Box<dyn Future<Output = Result<(), Error>> + Send> = match response.extensions().get::<Delivery>() {
-                Some(delivery) => Box::new(delivery.clone().result()),
-                None => Box::new(std::future::ready(Ok(()))),
+                Some(delivery) if has_result => Box::new(delivery.clone().result()),
+                _ => Box::new(std::future::ready(Ok(()))),
             };
             Ok((response, done))
         }))
@@ -168,7 +169,7 @@ async fn send(
             (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
                 trace::record_resend();
                 let request = Request::from_parts(head.clone(), WasiBody::default());
-                attempt((pools.single_use(), None), request, options, &Upload::default(), &open).await
+                attempt((pools.single_use(), None), request, options, &Upload::empty(), &open).await
             }
             (answer, _) => answer,
         }
@@ -238,13 +239,16 @@ impl WasiHttpHooks for Outgoing {
         &mut self,
         mut request: Request<WasiBody>,
         options: Option<RequestOptions>,
-        _: Box<dyn Future<Output = Result<(), Error>> + Send>,
+        result_of_response: Box<dyn Future<Output = Result<(), Error>> + Send>,
     ) -> Sending {
+        // Only WASI 0.3 passes results between guest and host. For WASI 0.2, wasmtime gives a finished future here, and would log each
+        // error that it gets back, without a name and without a limit.
+        let has_result = Box::into_pin(result_of_response).now_or_never().is_none();
         let span = trace::span(&request, self.sender.connections.account.label());
         if let Some(trace_headers) = &self.sender.client.trace_headers {
             trace_headers.add(&span, request.headers_mut());
         }
-        let sending = self.start(request, options.unwrap_or_default());
+        let sending = self.start(request, options.unwrap_or_default(), has_result);
         if span.is_disabled() {
             return sending;
         }

@@ -201,6 +201,24 @@ async fn get_leaves_again_in_chunks_if_its_body_comes_before_the_response() {
 }
 
 #[tokio::test]
+async fn get_that_is_sent_again_reports_no_lost_upload() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let request = Request::get(format!("http://{}/", listener.local_addr().unwrap())).body(WasiBody::default()).unwrap();
+    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
+    let pools = connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
+    let task = tokio::spawn(send(pools, request, RequestOptions::default(), Arc::default()));
+    for answer in ["", "HTTP/1.1 204 Yes\r\n\r\n"] {
+        let (mut server, mut head) = (listener.accept().await.unwrap().0, Vec::new());
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(server.read_u8().await.unwrap());
+        }
+        server.write_all(answer.as_bytes()).await.unwrap();
+    }
+    let response = task.await.unwrap().unwrap();
+    assert!(response.status() == 204 && response.extensions().get::<Delivery>().is_none());
+}
+
+#[tokio::test]
 async fn headers_of_a_reply_keep_no_buffer_of_their_connection() {
     let (task, mut server, _) = begin(Method::GET, None, WasiBody::default()).await;
     server.write_all(b"HTTP/1.1 204 Yes\r\na: 1\r\nb: 2\r\n\r\n").await.unwrap();

@@ -73,7 +73,7 @@ impl Delivery {
 }
 
 /// The body of a request, and how far it is sent. Clones share it.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Upload(Arc<Mutex<Sent>>);
 
 #[derive(Default)]
@@ -130,6 +130,13 @@ impl Upload {
         (sent.rest, sent.left, sent.is_bounded) = (Some((body, open)), left, is_bounded(left));
         let upload = Self(Arc::new(Mutex::new(sent)));
         (upload.clone(), Request::from_parts(head, WasiBody::new(RequestBody(upload))))
+    }
+
+    /// That of a request without a body.
+    pub(super) fn empty() -> Self {
+        let mut sent = Sent::default();
+        sent.end(true);
+        Self(Arc::new(Mutex::new(sent)))
     }
 
     pub(super) fn if_left_out(&self, left_out: LeftOut) {
