@@ -17,8 +17,8 @@ impl Runtime {
     #[doc(hidden)]
     #[deprecated(
         since = "0.1.0",
-        note = "these guests cannot use the pool, so they start more slowly: use `platform_functions`. Its closure runs twice, \
-                which splits any state that is created inside it: create that state outside, in an `Arc`"
+        note = "these guests cannot use the pool, so they start more slowly: use `platform_functions`. Its closure runs up to \
+                three times, which splits any state that is created inside it: create that state outside, in an `Arc`"
     )]
     pub fn plugins(&self, imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>) -> Result<Plugins, Error> {
         self.functions_on_demand(imports)
