@@ -105,6 +105,6 @@ test("new plugin", async (t) => {
   await t.test("does without the modules of Node.js that are dropped, empty or optional", async () => {
     assert.match(stderr, /^warning: \S*sender\.ts needs node:tls, which a component does not have: use `fetch`.*\n$/);
     assert.match(await greet("optional"), /^ok\("Error: .*needs node:tls/);
-    assert.equal(await greet("others"), 'ok("undefined,function")');
+    assert.equal(await greet("others"), 'ok("localhost,undefined,function")');
   });
 });

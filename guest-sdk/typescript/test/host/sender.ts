@@ -13,7 +13,7 @@ void unused;
 const ORDERS: Record<string, () => unknown> = {
   setting: () => setting("MODE", "live"),
   optional: () => import("node:tls").then(() => "loaded", String),
-  others: () => [typeof os.hostname, typeof process.nextTick],
+  others: () => [os.hostname(), typeof os.userInfo, typeof process.nextTick],
 };
 
 export const greet = withErrorText(async (order: string) => String(order in ORDERS ? await ORDERS[order]() : (await fetch(order)).status));
