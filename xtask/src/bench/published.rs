@@ -21,9 +21,9 @@ const PAGES: [(&str, &[Region]); 2] = [("README.md", README), ("docs/measurement
 const README: &[Region] = &[(
     "figures",
     "\
-- **Stampede:** 256 readers in 4 processes want an expired value. Computations: {herd-cold:value}. With moka in front of Redis: {herd-moka:value}.
-- **Hand-off:** a released lock reaches a waiting process in {lock-handoff-8:value}. With `rslock`, which polls: {lock-handoff-8-rslock:value}.
-- **Plugins:** a call that locks and updates takes {extism-new:value} in a new instance. With Extism and redis-rs: {extism-new:reference}.
+- **Stampede:** 256 readers in 4 processes want an expired value. The number of computations is {herd-cold:value}, and {herd-moka:value} with moka in front of Redis.
+- **Hand-off:** a released lock reaches a waiting process in {lock-handoff-8:value}. `rslock` polls, and takes {lock-handoff-8-rslock:value}.
+- **Plugins:** a call that locks and updates takes {extism-new:value} in a new instance. Extism with redis-rs takes {extism-new:reference}.
 - **The cost:** a cache hit takes {cache-compute-hit} as long as a bare `GET`, and a miss {cache-compute-miss-first} as long as a `GET` and a `SET`.",
 )];
 
@@ -137,7 +137,8 @@ A call that takes and returns 10 MB raises the server's peak memory by {sidecar-
 | Python | {sdk-python-get-json:value} | {sdk-python-set-json:value} | {sdk-python-update-json:value} |
 | TypeScript | {sdk-typescript-get-json:value} | {sdk-typescript-set-json:value} | {sdk-typescript-update-json:value} |
 
-A Flask request with one small `get` takes {sdk-python-flask:value} in a new instance, or {sdk-python-flask-warm-up:value} after a [warm-up](reference/warm-up.md).",
+A Flask request with one small `get` takes {sdk-python-flask:value} in a new instance. Against the last release's SDK without a
+[warm-up](reference/warm-up.md), it takes {sdk-python-flask} as long, and {sdk-python-flask-warm-up} with a warm-up.",
     ),
     (
         "handlers",
@@ -153,7 +154,7 @@ The [HTTP cache](http-cache.md) serves one page at {http-cache-hit:value}. A nat
     (
         "tenants",
         "\
-| memory of each | |
+| each | memory |
 | --- | --- |
 | of 10,000 idle tenants that have called the same plugin | {tenants-idle:value} |
 | of 1,000 tenants with a serializer of their own | {tenants-stages:value} |
