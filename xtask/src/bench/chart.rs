@@ -83,7 +83,8 @@ pub(super) fn draw(figures: &[Figure]) -> Result<String> {
             writeln!(body, r#"<text x="24" y="{y}">{label}</text>"#)?;
             writeln!(body, r#"<path d="M{EQUAL} {}H{end:.0}" stroke="{colour}" stroke-width="14"/>"#, y - 5)?;
             writeln!(body, r#"<path d="M{EQUAL} {}v{ROW}" stroke="gray"/>"#, y - 5 - ROW / 2)?;
-            writeln!(body, r#"<text x="{:.0}" y="{y}">{factor:.digits$} × {word}</text>"#, end.max(EQUAL) + 6.0)?;
+            let value = if factor < 1.05 { "the same".to_owned() } else { format!("{factor:.digits$} × {word}") };
+            writeln!(body, r#"<text x="{:.0}" y="{y}">{value}</text>"#, end.max(EQUAL) + 6.0)?;
         }
     }
     let size = format!(r#"width="760" height="{height}" viewBox="0 0 760 {height}""#, height = y + ROW);

@@ -22,7 +22,7 @@ const README: &[Region] = &[(
     "figures",
     "\
 - **Stampede:** 256 readers in 4 processes want an expired value. The number of computations is {herd-cold:value}, and {herd-moka:value} with moka in front of Redis.
-- **Hand-off:** a released lock reaches a waiting process in {lock-handoff-8:value}. `rslock` polls, and takes {lock-handoff-8-rslock:value}.
+- **Hand-off:** after a short hold, a lock reaches the next of 8 processes in {lock-handoff-8:value}. `rslock` polls, and takes {lock-handoff-8-rslock:value}.
 - **Plugins:** a call that locks and updates takes {extism-new:value} in a new instance. Extism with redis-rs takes {extism-new:reference}.
 - **The cost:** a cache hit takes {cache-compute-hit} as long as a bare `GET`, and a miss {cache-compute-miss-first} as long as a `GET` and a `SET`.",
 )];

@@ -26,7 +26,8 @@ const INSTANCES: [(&str, u32); 2] = [("new", 1), ("pool", TEMPLATE_REUSE)];
 /// The suffix of the case, the callers, and the shows.
 const LOADS: [(&str, usize, usize); 3] = [("", 1, 1), ("-64", 64, 64), ("-one-show", 64, 1)];
 
-/// The suffix of the case, and the goal. On loopback, even a bare client with our scripts takes longer than Extism's commands.
+/// The suffix of the case, and the goal for many callers. Even a bare client with our scripts takes longer than Extism's commands, so
+/// there is no goal on loopback. Neither is there one for a single caller, who has as many round trips on both sides.
 const DISTANCES: [(&str, &str); 2] = [("", "none"), ("-network", "≤ 1.0 ×")];
 
 /// Sales count if they end after `SETTLING` and within `COUNTED`. Before that, threads start and the pauses of waiters grow.
@@ -57,7 +58,7 @@ pub(crate) async fn run(ours: &Path, host: &Path, theirs: &Path, rounds: usize, 
                 [0, 1, 2].map(|side| Side::new((0..callers).map(|caller| format!("show-{number}{side}-{}", caller % shows))));
             take_turns(&mut services, &mut sides, rounds).await.with_context(|| format!("cannot measure {case}"))?;
             let [interval, slowest] = figures(&case, sides, rounds);
-            report.print(&interval.goal(goal))?;
+            report.print(&interval.goal(if callers == 1 { "none" } else { goal }))?;
             report.print(&slowest.goal("report"))?;
         }
     }
