@@ -1,6 +1,6 @@
 //! The figures that the README and the manual show. All come from the record of one run.
 //!
-//! To change a table, edit its [template](super::template) here. `--readme` measures each case that a template names. If the record
+//! To change a table, edit its [template] here. `--readme` measures each case that a template names. If the record
 //! has all cases already, `--chart tests/bench/record.jsonl` writes the pages again.
 
 use std::collections::BTreeSet;
