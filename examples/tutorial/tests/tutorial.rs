@@ -103,6 +103,8 @@ fn matches(shown: &str, printed: &str) -> bool {
 }
 
 /// A shell. All that it has started ends when its input ends, so also if the test is killed.
+///
+/// That takes SIGKILL. After SIGTERM, Redis saves its data first, and goes on running if its folder is removed by then.
 struct Terminal {
     shell: Child,
     lines: Receiver<String>,
@@ -128,7 +130,7 @@ impl Terminal {
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
         let mut terminal = Self { shell, lines };
         // Unless it writes to a terminal, curl shows its progress.
-        terminal.enter("exec 2>&1; trap 'kill 0' EXIT; curl() { command curl --no-progress-meter --max-time 60 \"$@\"; }")?;
+        terminal.enter("exec 2>&1; trap 'kill -9 0' EXIT; curl() { command curl --no-progress-meter --max-time 60 \"$@\"; }")?;
         Ok(terminal)
     }
 
@@ -166,7 +168,7 @@ impl Terminal {
 impl Drop for Terminal {
     fn drop(&mut self) {
         // A command that hangs would keep the shell from seeing the end of its input. `drop` cannot report errors.
-        let _ = Command::new("bash").args(["-c", &format!("kill -- -{}", self.shell.id())]).status();
+        let _ = Command::new("bash").args(["-c", &format!("kill -9 -- -{}", self.shell.id())]).status();
         let _ = self.shell.wait();
     }
 }
