@@ -215,6 +215,12 @@ def test_list_that_all_languages_share(new_component, redis, case, file):
     assert guest.returncode == 0, errors
 
 
+def test_stored_values_are_read_and_written(new_component, redis):
+    guest = start(new_component, redis, "stored_values")
+    _, errors = guest.communicate(GUEST.with_name("stored.txt").read_text("utf-8"))
+    assert guest.returncode == 0, errors
+
+
 @pytest.mark.parametrize(("name", "seeds"), COMPARISONS.items())
 def test_codec_agrees_with_the_last_release(comparing_component, redis, name, seeds):
     # Fewer seeds, because a component is slower and has a time limit.

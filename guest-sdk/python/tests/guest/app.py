@@ -11,6 +11,7 @@ from contextlib import contextmanager
 import library
 import refusals
 import shop
+import stored_forms
 import vectors
 from cases import CASES, broken, cache, fails, never, stale
 from update_cases import UPDATE_CASES, limiter
@@ -158,6 +159,10 @@ def listed_refusals(_):
 def listed_values(_):
     for row in json.load(sys.stdin.buffer):
         vectors.check(row)
+
+
+def stored_values(_):
+    stored_forms.check_values(sys.stdin.read())
 
 
 def library_calls(_):
