@@ -29,7 +29,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The check of compatibility compiles the programs of earlier releases.
+          # The check `last-release` takes its programs from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Make room for the target directory
@@ -53,7 +53,6 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends clang lld wasi-libc libclang-rt-dev-wasm32
-          cargo install --locked cargo-semver-checks
       - name: Allow the namespaces in which tests run without /proc
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - if: github.event_name == 'pull_request'

@@ -6,9 +6,6 @@
 //! The checks `…-components` of Rust, Python and TypeScript make each mistake of `docs/debugging.md` in a new plugin. For Python
 //! and TypeScript, they also run a table of calls in a component and outside it, and compare the results. Each difference that
 //! an SDK's reference lists has a test there.
-//!
-//! The SDKs for Python and TypeScript are also compared with their last release, on seeded values, updates and damaged bytes.
-//! This needs the Git history, and is skipped otherwise.
 
 use std::path::Path;
 

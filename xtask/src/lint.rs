@@ -3,6 +3,7 @@
 use anyhow::Result;
 use xshell::cmd;
 
+use crate::default_features;
 use crate::steps::{Steps, all};
 use crate::toolchain::{self, WASM};
 
@@ -16,6 +17,7 @@ pub(crate) fn run(steps: &Steps) -> Result<()> {
     all([
         steps.step("rustfmt", || Ok(cmd!(shell, "cargo fmt --all --check").run()?)),
         steps.step("clippy", || Ok(clippy.run()?)),
+        steps.step("clippy for the library with its default features", || default_features::lint(steps)),
         steps.step("clippy for the SDK in a guest", || toolchain::ensure_wasm(steps).and_then(|()| Ok(in_guest.run()?))),
     ])
 }

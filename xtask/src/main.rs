@@ -8,16 +8,17 @@ use clap::{Parser, Subcommand};
 mod background;
 mod bench;
 mod chaos;
-mod compatibility;
 mod components;
 mod conda;
 mod connector;
+mod default_features;
 mod demo;
 mod dependencies;
 mod deploy;
 mod docs;
 mod fuzz;
 mod languages;
+mod last_release;
 mod libraries;
 mod linked_workspace;
 mod lint;
@@ -82,9 +83,6 @@ enum Chore {
     /// Checks formatting and lints. Adds rustfmt and clippy by rustup if they are missing.
     Lint,
     ReleaseCheck(release_check::Options),
-    /// Checks that programs which were written for a release still compile, and that its applications run with the present SDKs.
-    Compatibility,
-    ReleasedTests(compatibility::released_tests::Options),
     /// Checks types and lints: of the whole workspace for macOS, and of the library and the SDK for Windows.
     ///
     /// Nothing is linked or run, and the C code of dependencies is not compiled.
@@ -129,8 +127,6 @@ fn main() -> anyhow::Result<()> {
         Chore::Test(options) => test::run(&steps, &options),
         Chore::Lint => steps.finish(lint::run(&steps), false),
         Chore::ReleaseCheck(options) => release_check::run(&steps, &options),
-        Chore::Compatibility => steps.finish(compatibility::run(&steps), false),
-        Chore::ReleasedTests(options) => steps.finish(compatibility::released_tests::run(&steps, &options), false),
         Chore::Systems => steps.finish(systems::types::check(&steps), false),
         Chore::Quick(options) => quick::run(&steps, &options),
         Chore::Bench(options) => bench::run(&steps, &options),

@@ -8,14 +8,8 @@ use clap::ValueEnum;
 /// A check that `lint` and `test` leave out. Each can run alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Check {
-    /// The programs of the last release still compile.
+    /// The programs, examples and templates of the last release's manual still compile.
     LastRelease,
-    /// The programs of each release still compile.
-    Compatibility,
-    /// Released applications run with the present SDKs.
-    ReleasedApplications,
-    /// The last release's own tests pass on the present library and program.
-    ReleasedTests,
     /// Two minutes of faults, with a fixed seed.
     Chaos,
     /// A part of the search for late requests.
@@ -64,13 +58,11 @@ pub(crate) enum Check {
     DeployFiles,
     /// Licences, sources and advisories of the dependencies.
     Dependencies,
-    /// cargo-semver-checks compares each public item with the newest release.
-    Semver,
     /// The documentation of all crates has no warnings.
     Rustdoc,
     /// The site builds, its links and those in errors and help texts lead somewhere, and its search answers common questions.
     Site,
-    /// Each published package alone, the library with each set of features, and its lints with the default ones.
+    /// Each published package alone, and the library with each set of features.
     PackagesAlone,
     /// Guests from the packed crates, SDKs and program.
     PackedPackages,
@@ -94,10 +86,8 @@ const BY_PATH: &[(&[&str], &[Check])] = {
     &[
         (&["docs/", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "RELEASING.md", "SECURITY.md"], &[Site]),
         (&["host/", "cli/", "guest-sdk/", "deploy/", "examples/", "stages/", "tests/"], &[Site]),
-        (&["host/", "guest-sdk/", "tests/released/"], &[Compatibility, ReleasedApplications]),
-        (&["host/", "guest-sdk/src/"], &[Semver, Rustdoc, PackagesAlone, PackedPackages, OtherSystems]),
+        (&["host/", "guest-sdk/src/"], &[Rustdoc, PackagesAlone, PackedPackages, OtherSystems]),
         (&["host/"], &[Soak, Dashboard, BenchPeers]),
-        (&["host/", "cli/", "tests/released/"], &[ReleasedTests]),
         (&["cli/"], &[PackagesAlone, PackedPackages, Dashboard]),
         (&["examples/", "stages/", "tests/"], &[Rustdoc]),
         (&["host/src/store/", "host/src/lock/", "host/src/names", "host/src/envelope", "tests/tests/all/"], &[OtherServers]),
@@ -216,14 +206,6 @@ mod tests {
         let plan = Plan::for_changes(["host/src/store/redis/scripts/renew.lua", "deny.toml"]);
         assert!([Check::Chaos, Check::Soak, Check::OtherServers, Check::Dependencies].iter().all(|check| plan.has(*check)));
         assert!(plan.left_out().any(|check| check == Check::PythonComponents));
-    }
-
-    #[test]
-    fn plan_for_a_change_of_the_library_or_an_sdk_checks_all_releases() {
-        for path in ["host/cbor/src/lib.rs", "guest-sdk/src/lib.rs", "guest-sdk/python/pyproject.toml", "wit/worlds.wit"] {
-            let plan = Plan::for_changes([path]);
-            assert!(plan.has(Check::Compatibility) && plan.has(Check::ReleasedApplications), "{path}");
-        }
     }
 
     #[test]

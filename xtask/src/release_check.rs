@@ -5,13 +5,12 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::background::Job;
-use crate::compatibility::released_tests;
 use crate::os::IS_LINUX;
 use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
-    background, chaos, compatibility, components, conda, connector, dependencies, deploy, docs, languages, package, servers,
+    background, chaos, components, conda, connector, dependencies, deploy, docs, languages, last_release, package, servers,
     sidecar, soak, system_packages, systems, test_programs, toolchain,
 };
 
@@ -100,9 +99,7 @@ fn work_of(check: Check) -> Work {
         Check::Oras => Work::Jobs(|steps| exchange_with_oras(steps).map(Vec::from_iter)),
         Check::Dashboard => Work::Jobs(|steps| deploy::dashboard(steps).map(Vec::from_iter)),
         Check::Scheduler => Work::Beside(scheduler),
-        Check::LastRelease => Work::Beside(compatibility::programs_of_last_release),
-        Check::Compatibility => Work::Beside(compatibility::programs),
-        Check::Semver => Work::Beside(compatibility::public_items),
+        Check::LastRelease => Work::Beside(last_release::check),
         Check::RedisAlone => Work::Beside(|steps| steps.step("the library with redis alone", || check_features(steps, "redis"))),
         Check::PackagesAlone => Work::Beside(|steps| steps.step("each published package alone", || check_alone(steps))),
         Check::DeployFiles => Work::Beside(deploy::check_files),
@@ -121,8 +118,6 @@ fn work_of(check: Check) -> Work {
         | Check::PythonPackages
         | Check::TypescriptPackages
         | Check::ThreeLanguages => Work::Language,
-        Check::ReleasedApplications => Work::Alone(compatibility::applications),
-        Check::ReleasedTests => Work::Alone(|steps| released_tests::run(steps, &released_tests::Options::default())),
         Check::Search => Work::Alone(|steps| chaos::check_search(steps, "the short search", &["--short", "--pairs", "2"])),
         Check::FullSearch => Work::Alone(|steps| chaos::check_search(steps, "the full search", &[])),
         Check::Connector => Work::Alone(|steps| connector::run(steps, &connector::Options::default())),
@@ -216,8 +211,6 @@ fn check_alone(steps: &Steps) -> Result<()> {
     for (package, _) in package::PUBLISHED {
         cmd!(shell, "cargo check --package {package}").run()?;
     }
-    // The workspace turns on every feature, which hides code that is unused by default.
-    cmd!(shell, "cargo clippy --package bellwether --lib -- --deny warnings").run()?;
     for features in ["oci", "redis,http-cache,encryption", "redis", ""] {
         check_features(steps, features)?;
     }

@@ -1,11 +1,11 @@
 //! `sdk-*`: guests in Python and TypeScript that use their SDK as the templates do. Their sources are in `handlers/`.
 //!
-//! `bellwether serve` runs each handler twice: built with the present SDK, and with that of the last release. One client asks both
-//! in turn, and a figure is the mean time in the median turn. For values, instances are reused, and a request repeats one call of
-//! the SDK. The time of a request without calls is subtracted.
+//! `bellwether serve` runs the handlers. One client asks for a case and its reference in turn, and a figure is the mean time in the
+//! median turn. For values, instances are reused, and a request repeats one call of the SDK. The time of a request without calls is
+//! subtracted.
 //!
-//! The released SDK and its contract come from the Git history, and run on the present host. Without the history, their cases are
-//! skipped. The reference of `…-json` is JSON in the same guest, and that of `sdk-*-plugin*` is native Rust.
+//! The reference of `…-json` is JSON in the same guest, and that of `sdk-*-plugin*` is native Rust. That of the warm-up is the same
+//! handler without it.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -34,11 +34,7 @@ const PYTHON: [Call; 7] = [
 
 const TYPESCRIPT: [Call; 4] = [("get", "parse"), ("set", "print"), ("update", "parse-print"), ("set-page", "print-page")];
 
-/// The case and its guest.
-const FLASK: [(&str, &str); 2] = [("sdk-python-flask", "python-values"), ("sdk-python-flask-warm-up", "python-values-warm")];
-
-/// The reference changes with each release, so the only lasting goal is to be no slower, within the noise.
-const NO_SLOWER: &str = "≤ 1.1 ×";
+const WARM_UP: &str = "sdk-python-flask-warm-up";
 
 /// The suffix of a plugin's case, its callers, and its reuse.
 const PLUGINS: [(&str, usize, u32); 7] = [
@@ -58,7 +54,6 @@ const TURN: Duration = Duration::from_millis(150);
 const REQUESTS: u32 = 40;
 
 const MISSING: &str = "its guest is missing";
-const NO_RELEASE: &str = "the guest with the released SDK is missing";
 
 /// What all cases need.
 pub(crate) struct Bench<'a> {
@@ -93,36 +88,27 @@ impl Bench<'_> {
     }
 
     async fn values(&self, language: &str, calls: &[Call], report: &mut Report) -> Result<()> {
-        let cases = |call: &str| [format!("sdk-{language}-{call}"), format!("sdk-{language}-{call}-json")];
-        let calls: Vec<_> = calls.iter().filter(|(call, ..)| cases(call).iter().any(|case| report.wants(case))).collect();
+        let case = |call: &str| format!("sdk-{language}-{call}-json");
+        let calls: Vec<_> = calls.iter().filter(|(call, _)| report.wants(&case(call))).collect();
         if calls.is_empty() {
             return Ok(());
         }
         let reuse = format!("--reuse={TEMPLATE_REUSE}");
         let Some(ours) = self.serve(&format!("{language}-values"), &[&reuse]).await? else {
-            calls.iter().flat_map(|(call, ..)| cases(call)).for_each(|case| report.skip(&case, &MISSING));
+            calls.iter().for_each(|(call, _)| report.skip(&case(call), &MISSING));
             return Ok(());
         };
-        let released = self.serve(&format!("{language}-values-released"), &[&reuse]).await?;
         for (call, json) in calls {
-            let [case, json_case] = cases(call);
             repeat(&ours, "set", 1).await?;
-            let mut sides = vec![(&ours, *call), (&ours, *json)];
-            sides.extend(released.iter().map(|released| (released, *call)));
-            let times = self.times_of_calls(&sides).await?;
-            let figure = |case: &str, reference| Figure::of_times(case, (times[0], reference), self.rounds);
-            match times.get(2) {
-                Some(released) => report.print(&figure(&case, *released).against("the released SDK").goal(NO_SLOWER))?,
-                None => report.skip(&case, &NO_RELEASE),
-            }
-            report.print(&figure(&json_case, times[1]).against("JSON in the same guest, without a store").goal("none"))?;
+            let figure = Figure::of_times(case(call), self.times_of_calls(&ours, [call, json]).await?, self.rounds);
+            report.print(&figure.against("JSON in the same guest, without a store").goal("none"))?;
         }
         Ok(())
     }
 
-    async fn times_of_calls(&self, sides: &[(&Server, &str)]) -> Result<Vec<Duration>> {
+    async fn times_of_calls(&self, server: &Server, calls: [&str; 2]) -> Result<(Duration, Duration)> {
         let mut turns = Vec::new();
-        for (server, call) in sides {
+        for call in calls {
             // The first call opens the cache, and prepares what belongs to its type.
             repeat(server, call, 1).await?;
             let empty = median(&mut each(5, async || repeat(server, call, 0).await.map(drop)).await?);
@@ -133,46 +119,42 @@ impl Bench<'_> {
             turns.push((empty, count, Vec::new()));
         }
         for _ in 0..self.rounds {
-            for ((server, call), (empty, count, times)) in sides.iter().zip(&mut turns) {
+            for (call, (empty, count, times)) in calls.iter().zip(&mut turns) {
                 times.push(repeat(server, call, *count).await?.saturating_sub(*empty) / *count);
             }
         }
-        Ok(turns.iter_mut().map(|(_, _, times)| median(times)).collect())
+        Ok([0, 1].map(|side| median(&mut turns[side].2)).into())
     }
 
     /// A request with one `get`, in a new instance. The host clears that after the response, which only its processor time shows.
     async fn flask(&self, report: &mut Report) -> Result<()> {
-        let cases: Vec<_> = FLASK.iter().filter(|(case, ..)| report.wants(case)).collect();
-        if cases.is_empty() {
+        if !report.wants(WARM_UP) {
             return Ok(());
         }
         let runtime = bellwether::Runtime::builder().store(self.url).build().await?;
         runtime.caches().cache(CACHE).open()?.set(KEY, TEXT, None).await?;
-        let released = self.serve("python-values-released", &[]).await?;
-        for (case, guest) in cases {
-            let (Some(ours), Some(released)) = (self.serve(guest, &[]).await?, &released) else {
-                report.skip(case, if released.is_some() { &MISSING } else { &NO_RELEASE });
-                continue;
-            };
-            let (servers, mut times) = ([&ours, released], [Vec::new(), Vec::new()]);
-            for server in servers {
-                read_pages(server).await?;
-            }
-            let before = servers.map(Server::processor_time);
-            for _ in 0..self.rounds {
-                for (server, times) in servers.iter().zip(&mut times) {
-                    times.push(read_pages(server).await?);
-                }
-            }
-            let requests = u32::try_from(self.rounds)? * REQUESTS;
-            let spent = |side: usize| Some(micros(servers[side].processor_time()?.checked_sub(before[side]?)? / requests));
-            let mut figure = Figure::of_times(*case, times.map(|mut times| median(&mut times)).into(), self.rounds);
-            if let (Some(ours), Some(theirs)) = (spent(0), spent(1)) {
-                figure = figure.of(format!("the host's processor time {ours:.0} µs, {:.2} × {theirs:.0}", ours / theirs));
-            }
-            report.print(&figure.against("the released SDK").goal(NO_SLOWER))?;
+        let (Some(warm), Some(plain)) = (self.serve("python-values-warm", &[]).await?, self.serve("python-values", &[]).await?)
+        else {
+            report.skip(WARM_UP, &MISSING);
+            return Ok(());
+        };
+        let (servers, mut times) = ([&warm, &plain], [Vec::new(), Vec::new()]);
+        for server in servers {
+            read_pages(server).await?;
         }
-        Ok(())
+        let before = servers.map(Server::processor_time);
+        for _ in 0..self.rounds {
+            for (server, times) in servers.iter().zip(&mut times) {
+                times.push(read_pages(server).await?);
+            }
+        }
+        let requests = u32::try_from(self.rounds)? * REQUESTS;
+        let spent = |side: usize| Some(micros(servers[side].processor_time()?.checked_sub(before[side]?)? / requests));
+        let mut figure = Figure::of_times(WARM_UP, times.map(|mut times| median(&mut times)).into(), self.rounds);
+        if let (Some(ours), Some(theirs)) = (spent(0), spent(1)) {
+            figure = figure.of(format!("the host's processor time {ours:.0} µs, {:.2} × {theirs:.0}", ours / theirs));
+        }
+        report.print(&figure.against("the same without a warm-up").goal("none"))
     }
 
     fn guest(&self, name: &str) -> Option<PathBuf> {

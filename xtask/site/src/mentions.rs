@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use crate::book::place_of;
 
-/// The tests of the checkers of links name pages that do not exist, and released programs name those of their time.
-const LEFT_OUT: [&str; 3] = ["xtask/site/src/", "tests/docs/src/links.rs", "tests/released/"];
+/// The tests of the checkers of links name pages that do not exist.
+const LEFT_OUT: [&str; 2] = ["xtask/site/src/", "tests/docs/src/links.rs"];
 
 /// A page of HTML with a link from the site's root for each page that this file names. `None` if it names none.
 pub(crate) fn page(path: &str, text: &str) -> Option<String> {

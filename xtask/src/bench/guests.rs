@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use xshell::cmd;
 
-use crate::compatibility::{RELEASES, has_history};
 use crate::steps::Steps;
 use crate::templates::{self, Language, PYTHON, TYPESCRIPT};
 
@@ -15,24 +14,17 @@ enum Guest {
     Tickets,
     /// An HTTP handler.
     Values,
-    /// The same with the SDK and the contract of the last release.
-    Released,
     /// The same with a warm-up during the build.
     Warm,
 }
 
-const GUESTS: [(&str, &Language, Guest); 7] = [
+const GUESTS: [(&str, &Language, Guest); 5] = [
     ("python-tickets", &PYTHON, Guest::Tickets),
     ("python-values", &PYTHON, Guest::Values),
-    ("python-values-released", &PYTHON, Guest::Released),
     ("typescript-tickets", &TYPESCRIPT, Guest::Tickets),
     ("typescript-values", &TYPESCRIPT, Guest::Values),
-    ("typescript-values-released", &TYPESCRIPT, Guest::Released),
     ("python-values-warm", &PYTHON, Guest::Warm),
 ];
-
-/// Where a project has the contract.
-const CONTRACT: &str = "wit/deps/sync";
 
 /// Builds the guests whose projects have changed, and returns the folder of all.
 pub(super) fn build(steps: &Steps, program: &Path) -> Result<PathBuf> {
@@ -40,19 +32,19 @@ pub(super) fn build(steps: &Steps, program: &Path) -> Result<PathBuf> {
     for (name, language, guest) in GUESTS {
         let (project, title) = (folder.join(name), format!("building {name}"));
         let (component, mark) = (project.with_extension("wasm"), project.with_extension("inputs"));
-        if !language.has_tools(steps, &title) || guest == Guest::Released && !has_history(steps, &title) {
+        if !language.has_tools(steps, &title) {
             shell.remove_path(component)?;
             continue;
         }
         shell.remove_path(&project)?;
-        create(steps, program, &project, name, language, guest)?;
+        create(steps, program, &project, language, guest)?;
         let there = shell.push_dir(&project);
         // A new project has all inputs: the source, the SDK, the world, and the versions of the tools.
         let list = "find . -type f -exec cksum {} + | sort";
         let inputs = cmd!(shell, "sh -c {list}").read()?;
         if !(component.exists() && shell.read_file(&mark).is_ok_and(|built| built == inputs)) {
             shell.remove_path(&mark)?;
-            // `build.sh` makes an environment of its own. The one that other projects share must not get the released SDK.
+            // `build.sh` makes an environment of its own.
             let install = if language.name == PYTHON.name { "" } else { language.install };
             steps.step(&title, || templates::sh(steps, &format!("{install}\n{}", language.build)))?;
             shell.copy_file(format!("{name}.wasm"), component)?;
@@ -64,11 +56,10 @@ pub(super) fn build(steps: &Steps, program: &Path) -> Result<PathBuf> {
     Ok(folder)
 }
 
-fn create(steps: &Steps, program: &Path, project: &Path, name: &str, language: &Language, guest: Guest) -> Result<()> {
+fn create(steps: &Steps, program: &Path, project: &Path, language: &Language, guest: Guest) -> Result<()> {
     let (shell, language) = (steps.shell(), language.name);
     let (kind, source) = if guest == Guest::Tickets { ("plugin", "tickets") } else { ("http", "values") };
-    let (extension, main, recipe) =
-        if language == PYTHON.name { ("py", "app.py", "build.sh") } else { ("ts", "src/component.ts", "bundle.mjs") };
+    let (extension, main) = if language == PYTHON.name { ("py", "app.py") } else { ("ts", "src/component.ts") };
     cmd!(shell, "{program} new {kind} {project} --language {language}").quiet().ignore_stdout().run()?;
     shell.copy_file(format!("tests/bench/handlers/{source}.{extension}"), project.join(main))?;
     let replace = |file: &str, old: &str, new: &str| {
@@ -81,32 +72,6 @@ fn create(steps: &Steps, program: &Path, project: &Path, name: &str, language: &
         Guest::Tickets => {
             replace("wit/plugin.wit", "greet: func(name: string) -> result<string,", "sell: func(show: string) -> result<u32,")
         }
-        Guest::Warm => replace(recipe, " --output ", " --warm-up /read/home --output "),
-        Guest::Released => {
-            let [release, ..] = RELEASES;
-            let present = contract(steps, project)?;
-            extract(steps, &format!("{release}:guest-sdk/{language}"), &project.join("vendor/bellwether-guest"))?;
-            extract(steps, &format!("{release}:wit/sync"), &project.join(CONTRACT))?;
-            replace("wit/handler.wit", &present, &contract(steps, project)?)?;
-            // The present recipe can have options that the released SDK does not know.
-            let released = cmd!(shell, "git show {release}:cli/templates/{language}/common/{recipe}").read()?;
-            Ok(shell.write_file(project.join(recipe), released.replace("{{name}}", name).replace("{{world}}", "handler"))?)
-        }
+        Guest::Warm => replace("build.sh", " --output ", " --warm-up /read/home --output "),
     }
-}
-
-/// Replaces a folder by one of the history.
-fn extract(steps: &Steps, tree: &str, folder: &Path) -> Result<()> {
-    let shell = steps.shell();
-    shell.remove_path(folder)?;
-    shell.create_dir(folder)?;
-    let archive = cmd!(shell, "git archive {tree}").output()?.stdout;
-    Ok(cmd!(shell, "tar -xf - -C {folder}").quiet().stdin(archive).run()?)
-}
-
-/// The name by which a world includes the project's contract.
-fn contract(steps: &Steps, project: &Path) -> Result<String> {
-    let worlds = steps.shell().read_file(project.join(CONTRACT).join("worlds.wit"))?;
-    let version = worlds.lines().find_map(|line| line.strip_prefix("package bellwether:sync@")?.strip_suffix(';'));
-    Ok(format!("bellwether:sync/imports@{}", version.context("the contract's worlds.wit names no version")?))
 }

@@ -135,10 +135,7 @@ A call that takes and returns 10 MB raises the server's peak memory by {sidecar-
 | language | `get` | `set` | `update` of one field |
 | --- | --- | --- | --- |
 | Python | {sdk-python-get-json:value} | {sdk-python-set-json:value} | {sdk-python-update-json:value} |
-| TypeScript | {sdk-typescript-get-json:value} | {sdk-typescript-set-json:value} | {sdk-typescript-update-json:value} |
-
-A Flask request with one small `get` takes {sdk-python-flask:value} in a new instance. Against the last release's SDK without a
-[warm-up](reference/warm-up.md), it takes {sdk-python-flask} as long, and {sdk-python-flask-warm-up} with a warm-up.",
+| TypeScript | {sdk-typescript-get-json:value} | {sdk-typescript-set-json:value} | {sdk-typescript-update-json:value} |",
     ),
     (
         "handlers",

@@ -37,7 +37,7 @@ pub(super) fn by_build(groups: Vec<What>) -> impl Iterator<Item = Vec<What>> {
 }
 
 impl What {
-    /// Whether it compares with the released SDKs or with Extism. These groups take too long to build for the default run.
+    /// Whether it builds guests in Python and TypeScript, or Extism. These groups take too long to build for the default run.
     pub(super) fn is_comparison(self) -> bool {
         matches!(self, Self::Sdk | Self::Extism | Self::Sidecar)
     }

@@ -48,10 +48,9 @@ fn write_library(steps: &Steps, id: &str, to: &Path) -> Result<()> {
     let file = to.join("host/Cargo.toml");
     let mut manifest = renamed_manifest(&file, LIBRARY)?;
     manifest.remove("dev-dependencies");
-    // The library needs its parts from the same commit, if it has any.
+    // The library needs its parts from the same commit.
     for part in ["cbor", "wasi"] {
-        let dependency = section(&mut manifest, "dependencies")?.get_mut(&format!("bellwether-{part}"));
-        let Some(dependency) = dependency.and_then(toml::Value::as_table_mut) else { continue };
+        let dependency = section(section(&mut manifest, "dependencies")?, &format!("bellwether-{part}"))?;
         let (package, file) = (format!("{LIBRARY}-{part}"), to.join("host").join(part).join("Cargo.toml"));
         write(&file, &toml::to_string(&renamed_manifest(&file, &package)?)?)?;
         dependency.remove("workspace");
@@ -69,11 +68,6 @@ fn write_program(steps: &Steps, name: &str, to: &Path) -> Result<()> {
     };
     section(&mut manifest, "dependencies")?.insert("bellwether".into(), library.into());
     section(&mut manifest, "lib")?.insert("name".into(), "bellwether_soak_host".into());
-    // The default features need `Runtime::tenant` and `Tenant::set_policy`.
-    let needs = [("tenants", "src/runtime/tenant"), ("changes", "src/runtime/tenant/live_policy.rs")];
-    let available = needs.into_iter().filter(|(_, source)| to.with_file_name("host").join(source).exists());
-    section(&mut manifest, "features")?
-        .insert("default".into(), available.map(|(feature, _)| feature).collect::<Vec<_>>().into());
     // Without this section, the program has the name of the package, and does not overwrite the usual one.
     manifest.remove("bin");
     write(&to.join("Cargo.toml"), &toml::to_string(&manifest)?)?;

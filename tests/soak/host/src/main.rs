@@ -1,6 +1,6 @@
 //! A host process of the soak. It answers requests until its standard input ends.
 //!
-//! This program has to compile with every release that `cargo xtask soak --beside` is used with.
+//! This program has to compile with the last release too, for `cargo xtask soak --beside`.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::tenants::Tenants;
 
 mod plugin;
 mod status;
-#[cfg_attr(not(feature = "tenants"), path = "policies.rs")]
 mod tenants;
 
 fn main() -> Result<()> {
@@ -37,10 +36,7 @@ fn main() -> Result<()> {
             }
             Request::Add { tenant } => send_later(&tokio, id, async move { tenants.add(tenant).await }),
             Request::Remove { tenant, lock } => send_later(&tokio, id, async move { tenants.remove(tenant, &lock).await }),
-            #[cfg(feature = "changes")]
             Request::Change { tenant, round } => send_later(&tokio, id, async move { tenants.change(tenant, round).await }),
-            #[cfg(not(feature = "changes"))]
-            Request::Change { .. } => send(id, Err(anyhow::anyhow!("this release cannot change tenants"))),
         }
     }
     tokio.block_on(tenants.shut_down())

@@ -19,8 +19,7 @@ bellwether::plugin_world!(world::Tenant, world::TenantPre);
 pub(crate) type Plugin = bellwether::runtime::Plugin<world::Tenant>;
 
 pub(crate) fn loader(runtime: &Runtime) -> Result<Plugins> {
-    #[allow(deprecated, reason = "this service is built against earlier releases too")]
-    Ok(runtime.plugins(|linker| world::Tenant::add_to_linker::<_, HasSelf<Source>>(linker, Host::own))?)
+    Ok(runtime.platform_functions(|linker| world::Tenant::add_to_linker::<_, HasSelf<Source>>(linker, Host::own))?)
 }
 
 /// It names the prefix, so that all releases use the same keys.

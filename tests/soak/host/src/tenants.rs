@@ -5,7 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use bellwether::runtime::{Plugins, StageLimits, StageOptions, TenantQuotas, Wasm};
+use bellwether::guest::{Grant, Names};
+use bellwether::runtime::{CallLimits, Plugins, StageLimits, StageOptions, TenantQuotas, Wasm};
 use bellwether::{GuestError, Runtime};
 use bellwether_soak_host::protocol::{Answer, Operation, TENANTS};
 use tokio::sync::oneshot;
@@ -54,11 +55,7 @@ impl Tenants {
     }
 
     /// Raises or lowers what a tenant may use, and replaces its plugin and its serializer. The workload has room under both policies.
-    #[cfg(feature = "changes")]
     pub(crate) async fn change(&self, number: usize, round: usize) -> Result<Answer> {
-        use bellwether::guest::{Grant, Names};
-        use bellwether::runtime::CallLimits;
-
         /// An empty custom section, which makes a component another build.
         const SECTION: [u8; 4] = [0, 2, 1, b'x'];
 
