@@ -15,7 +15,7 @@ fi
 [ -d build/node_modules ] || npm install --silent --no-save --no-audit --no-fund --prefix build "@bytecodealliance/jco@$jco"
 
 # jco embed ignores --world-name, so `wit` is a package with one world.
-bellwether wit --contract 1.0.0 --force build/wit
+bellwether wit --force build/wit
 mkdir -p wit/deps/bellwether-core
 # Files of an earlier version of bellwether must not stay.
 rm -f wit/deps/bellwether-core/*.wit

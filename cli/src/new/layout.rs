@@ -23,8 +23,6 @@ pub(super) struct Layout {
     folder: PathBuf,
     /// What its author should know.
     pub(super) notes: Vec<String>,
-    /// Whether it uses an SDK for Rust from before the feature `system`.
-    pub(super) has_older_sdk: bool,
 }
 
 impl Layout {
@@ -33,7 +31,7 @@ impl Layout {
         let folder =
             fs::canonicalize(folder).map_err(|why| Failure::system(&format!("cannot find {}", folder.display()), &why))?;
         let Some(workspace) = CargoWorkspace::around(&folder) else {
-            return Ok(Self { workspace: None, folder, notes: Vec::new(), has_older_sdk: false });
+            return Ok(Self { workspace: None, folder, notes: Vec::new() });
         };
         let (manifest, path) = (workspace.root.join("Cargo.toml"), relative(&workspace.root, &folder));
         let (manifest, path, is_member) = (manifest.display(), path.display(), workspace.has_member(&folder));
@@ -41,12 +39,7 @@ impl Layout {
             Language::Rust => format!("the project is a member of the workspace {manifest}, and has its profiles"),
             _ => format!("cargo expects a crate in this folder: add \"{path}\" to `exclude` of the workspace {manifest}"),
         };
-        Ok(Self {
-            notes: Vec::from_iter(is_member.then_some(note)),
-            workspace: is_member.then_some(workspace),
-            folder,
-            has_older_sdk: false,
-        })
+        Ok(Self { notes: Vec::from_iter(is_member.then_some(note)), workspace: is_member.then_some(workspace), folder })
     }
 
     pub(super) fn is_member(&self) -> bool {
@@ -69,10 +62,7 @@ impl Layout {
     ) -> Result<String, Failure> {
         if language == Language::Rust {
             let source = self.provide_crate(new, given)?;
-            if kind == Kind::Plugin && self.has_older_sdk {
-                self.notes.push("that SDK is older than this program: update it to send requests and read settings".to_owned());
-            }
-            let features = if kind == Kind::Plugin && !self.has_older_sdk { r#", features = ["system"]"# } else { "" };
+            let features = if kind == Kind::Plugin { r#", features = ["system"]"# } else { "" };
             return Ok(format!("{{ {source}{features} }}"));
         }
         let files = templates::sdk(language);
@@ -89,7 +79,6 @@ impl Layout {
     fn provide_crate(&mut self, new: &mut NewFolder<'_>, given: Option<&Path>) -> Result<String, Failure> {
         let by_path = |sdk: &Path| format!("path = {}", Value::from(sdk.display().to_string()));
         if let Some(sdk) = given {
-            self.has_older_sdk = is_older(sdk);
             return Ok(by_path(&fs::canonicalize(sdk).unwrap_or_else(|_| sdk.to_owned())));
         }
         // A lock file cannot have two copies of a crate, so members share one.
@@ -97,7 +86,6 @@ impl Layout {
             && let Some(sdk) =
                 workspace.sdk().or_else(|| Some(workspace.root.join(VENDOR).join("guest-sdk")).filter(|sdk| sdk.is_dir()))
         {
-            self.has_older_sdk = is_older(&sdk);
             self.notes.push(format!("it uses the SDK that the workspace has in {}", sdk.display()));
             return Ok(by_path(&relative(&self.folder, &sdk)));
         }
@@ -126,10 +114,4 @@ impl Layout {
         }
         Ok(by_path(&copy.join("guest-sdk")))
     }
-}
-
-/// Cargo refuses a whole workspace if one member names a feature that its SDK lacks.
-fn is_older(sdk: &Path) -> bool {
-    let manifest = fs::read_to_string(sdk.join("Cargo.toml")).ok().and_then(|text| text.parse::<toml::Table>().ok());
-    manifest.is_some_and(|manifest| manifest.get("features").and_then(|features| features.get("system")).is_none())
 }

@@ -97,11 +97,10 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
     let mut new = NewFolder::begin(folder)?;
     let mut layout = Layout::of(folder, *language)?;
     let sdk = layout.provide_sdk(&mut new, *kind, *language, sdk.as_deref())?;
-    let own = platform.map(|(world, files)| OwnWorld::new(*language, &world, files, layout.has_older_sdk)).transpose()?;
+    let own = platform.map(|(world, files)| OwnWorld::new(*language, &world, files)).transpose()?;
     let template = Template::new(*kind, *language, name, sdk, &layout, own.as_ref());
     for (path, text) in if own.is_some() { templates::files_for_world(*language) } else { templates::files(*language, *kind) } {
-        let text = template.fill(text);
-        new.write(&path, if layout.has_older_sdk { text.replace(stubs::CHECK_OF_EXPORTS, "") } else { text })?;
+        new.write(&path, template.fill(text))?;
     }
     new.write(".gitignore", IGNORED)?;
     if let Some(own) = &own {

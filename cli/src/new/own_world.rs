@@ -4,6 +4,7 @@ use wit_bindgen_core::wit_parser::Resolve;
 
 use super::{Language, stubs, templates};
 use crate::failure::Failure;
+use crate::wit::VERSION;
 use crate::world::{WitFiles, World, quoted};
 
 /// The parts of a project that depend on the world.
@@ -17,17 +18,12 @@ pub(super) struct OwnWorld {
 impl OwnWorld {
     /// # Errors
     /// For a world that has no stubs in this language.
-    pub(super) fn new(language: Language, platform: &World, files: WitFiles, has_older_sdk: bool) -> Result<Self, Failure> {
+    pub(super) fn new(language: Language, platform: &World, files: WitFiles) -> Result<Self, Failure> {
         // The project has a world of its own around the platform's, so the platform's files stay as they are.
         let (mut lines, mut package) = (vec![format!("include {};", escaped(&platform.name()))], Vec::new());
         // The SDK for Rust brings its imports along. The others use those of the world.
         if language != Language::Rust {
-            // The SDKs work with one version at a time.
-            let used =
-                platform.resolve.package_names.keys().find(|package| package.namespace == "bellwether" && package.name == "sync");
-            let imports =
-                used.map_or_else(|| "bellwether:sync/imports@1.3.0".to_owned(), |package| package.interface_id("imports"));
-            lines.push(format!("include {imports};"));
+            lines.push(format!("include bellwether:sync/imports@{VERSION};"));
             let mut packages = platform.resolve.packages.iter().map(|(_, package)| package);
             match packages.find(|package| package.name.namespace == "wasi" && package.name.name == "config") {
                 // It makes no difference if the platform's world imports it too.
@@ -49,7 +45,7 @@ impl OwnWorld {
         package
             .push(("plugin.wit".into(), format!("package local:{own};\n\nworld plugin {{\n    {}\n}}\n", lines.join("\n    "))));
         let (world, wit) = files.below(package)?;
-        let mut files = stubs::generate(language, &world, has_older_sdk)?;
+        let mut files = stubs::generate(language, &world)?;
         files.extend(wit.layout()?.into_iter().map(|(path, text)| (format!("wit/{path}"), text.to_owned())));
         let example = world.callable().first().map(|function| quoted(&function.example()));
         Ok(Self { files, example: example.unwrap_or_default() })

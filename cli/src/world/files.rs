@@ -9,7 +9,7 @@ use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
 use wit_bindgen_core::wit_parser::{PackageName, Resolve, SourceMap, UnresolvedPackageGroup};
 use wit_component::WitPrinter;
 
-use super::World;
+use super::{World, contract};
 use crate::failure::{Failure, status};
 use crate::wit;
 
@@ -65,6 +65,9 @@ impl WorldOptions {
             Some(packages) => WitFiles { packages, spare: Vec::new(), skipped: Vec::new(), unstable },
             None => read_with_deps(path, unstable)?,
         };
+        for (_, text) in files.packages.iter_mut().chain(&mut files.spare).flatten() {
+            *text = contract::with_current_version(text);
+        }
         for own in wit::packages() {
             files.spare.push(own.into_iter().map(|(path, text)| (path.into(), text.to_owned())).collect());
         }
@@ -107,6 +110,7 @@ impl WitFiles {
             groups.push(spare.remove(index));
             self.packages.push(self.spare.remove(index));
         }
+        contract::check_versions(&groups)?;
         let (main, mut resolve) = (groups.remove(0), Resolve::default());
         resolve.all_features = self.unstable;
         let package = resolve.push_groups(main, groups).map_err(|why| {
@@ -172,7 +176,11 @@ fn read_with_deps(path: &Path, unstable: bool) -> Result<WitFiles, Failure> {
     let (mut whole, mut partial, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
     for entry in if deps.is_dir() { entries(&deps)? } else { Vec::new() } {
         if entry.is_dir() || is_wit(&entry) {
-            packages.push(read_package(&entry)?);
+            let package = read_package(&entry)?;
+            // This program's own files take the place of a copy.
+            if !contract::is_copy(&parse(&package)?) {
+                packages.push(package);
+            }
         } else if entry.extension().is_some_and(|extension| extension == "wasm") {
             // The folder can also hold components that a build composes.
             let mut found = read_binary(&entry).ok().flatten().into_iter().flatten();

@@ -6,6 +6,7 @@ use wit_bindgen_core::wit_parser::{self, IndexMap, Resolve, Type, TypeDefKind, W
 pub(crate) use self::files::{WitFiles, WorldOptions};
 pub(crate) use self::text::quoted;
 
+mod contract;
 mod files;
 mod text;
 

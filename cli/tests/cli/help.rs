@@ -91,28 +91,6 @@ fn wit_files_are_written_and_other_ones_kept() {
 }
 
 #[test]
-fn wit_files_of_the_previous_version_are_written_and_upgraded() {
-    let directory = tempfile::tempdir().unwrap();
-    let (wit, arguments) = (directory.path(), ["wit", directory.path().to_str().unwrap()]);
-    let first_line = |name| std::fs::read_to_string(wit.join(name)).unwrap().lines().next().unwrap().to_owned();
-    run(&[&arguments[..], &["--contract", "0.2.1"]].concat()).ok();
-    assert_eq!(first_line("sync/semaphore.wit"), "package bellwether:sync@0.2.1;");
-    let kept = run(&[&arguments[..], &["--force"]].concat());
-    assert!(kept.status == 0 && kept.stderr.contains("stays at version 0.2.1"), "{kept:?}");
-    assert_eq!(first_line("lock.wit"), "package bellwether:core@0.2.1;");
-    let arguments = [&arguments[..], &["--contract", "1.0.0"]].concat();
-    assert!(run(&arguments).failed(2).contains("give --force") && wit.join("semaphore.wit").exists());
-
-    std::fs::write(wit.join("multi-lock.wit"), "mine").unwrap();
-    let upgraded = run(&[&arguments[..], &["--force"]].concat());
-    assert!(upgraded.status == 0 && upgraded.stderr.contains("multi-lock.wit is no part of this version"), "{upgraded:?}");
-    assert_eq!(first_line("lock.wit"), "package bellwether:core@1.0.0;");
-    assert!(!wit.join("semaphore.wit").exists() && !wit.join("sync/multi-lock.wit").exists());
-    assert_eq!(first_line("multi-lock.wit"), "mine");
-    assert!(run(&["wit", wit.to_str().unwrap(), "--force"]).stderr.contains("stays at version 1.0.0"));
-}
-
-#[test]
 fn closed_output_pipe_is_no_failure() {
     let mut child = bellwether(&["completions", "bash"]).spawn().unwrap();
     drop(child.stdout.take());

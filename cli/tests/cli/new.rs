@@ -50,25 +50,6 @@ fn new_gives_requests_and_settings_only_to_a_plugin() {
 }
 
 #[test]
-fn new_plugin_uses_nothing_that_the_older_sdk_of_its_workspace_lacks() {
-    let team = folder(&[
-        ("Cargo.toml", b"[workspace]\nmembers = ['plugins/*']"),
-        ("shop.wit", b"package my:shop; world shop { import stock: func() -> u32; export sell: func(); }"),
-    ]);
-    let sdk = team.path().join("vendor/bellwether-guest/guest-sdk");
-    fs::create_dir_all(&sdk).unwrap();
-    fs::write(sdk.join("Cargo.toml"), "[package]\nname = 'bellwether-guest'").unwrap();
-    for args in [&["plugins/a"][..], &["plugins/b", "--world", "shop.wit"]] {
-        let ended = run_in(&team, &[&["new", "plugin"], args].concat());
-        assert!(ended.status == 0 && ended.stderr.contains("older than this program"), "{ended:?}");
-    }
-    for file in ["a/Cargo.toml", "a/src/lib.rs", "b/Cargo.toml", "b/src/platform.rs"] {
-        let text = fs::read_to_string(team.path().join("plugins").join(file)).unwrap();
-        assert!(["\"system\"", "check_exports!", "platform_functions!"].iter().all(|new| !text.contains(new)), "{text}");
-    }
-}
-
-#[test]
 fn new_plugin_has_settings_whether_or_not_the_platforms_world_imports_them() {
     let config = "package wasi:config@0.2.0-draft { interface store { get: func(key: string) -> option<string>; } }";
     for import in ["", "import wasi:config/store@0.2.0-draft;"] {

@@ -54,7 +54,7 @@ fn world_shows_what_a_plugin_lacks() {
 #[test]
 fn world_is_read_as_people_save_it() {
     let world =
-        "\u{feff}package my:shop@1.0.0;\r\nworld shop {\r\n  include bellwether:sync/imports@0.2.1;\r\n  export sales;\r\n}\r\n";
+        "\u{feff}package my:shop@1.0.0;\r\nworld shop {\r\n  include bellwether:sync/imports@1.3.0;\r\n  export sales;\r\n}\r\n";
     let files = folder(&[
         ("my wit/shop.wit", world.as_bytes()),
         ("my wit/._shop.wit", b"\0\x05"),
@@ -71,9 +71,7 @@ fn world_is_read_as_people_save_it() {
         assert!(read(source).contains(stub), "{}", read(source));
         assert!(read("README.md").contains("bellwether dev 'sales.sell()'") && !read("README.md").contains("{{"));
         assert_eq!(read("wit/deps/my-shop-1.0.0/shop.wit"), world.trim_start_matches('\u{feff}'));
-        assert!(
-            read("wit/deps/bellwether-sync-0.2.1/lock.wit").contains("@0.2.1") && !read("wit/plugin.wit").contains("imports@1")
-        );
+        assert!(read("wit/deps/bellwether-sync-1.3.0/lock.wit").contains("@1.3.0"));
         // The project's own copy is complete.
         let checked = run_in(&files.path().join(language), &["check", &built("example-tickets"), "--world", "wit"]);
         assert!(checked.stdout.contains("It lacks the export `my:shop/sales@1.0.0`"), "{checked:?}");
@@ -108,11 +106,53 @@ fn world_can_be_a_binary_package() {
 
 #[test]
 fn world_of_any_name_gets_locks_and_caches() {
-    let world = "package local:plugin; world %stream { use bellwether:sync/types@1.0.0.{error}; export sell: func() -> result<_, error>; }";
+    let world = "package local:plugin; world %stream { use bellwether:sync/types@1.3.0.{error}; export sell: func() -> result<_, error>; }";
     let files = folder(&[("shop.wit", world.as_bytes())]);
     run_in(&files, &["new", "plugin", "app", "--language", "python", "--world", "shop.wit"]).ok();
     let own = fs::read_to_string(files.path().join("app/wit/plugin.wit")).unwrap();
-    assert!(own.contains("include local:plugin/%stream;\n    include bellwether:sync/imports@1.0.0;"), "{own}");
+    assert!(own.contains("include local:plugin/%stream;\n    include bellwether:sync/imports@1.3.0;"), "{own}");
+}
+
+#[test]
+fn world_of_any_contract_1_is_read_as_the_current_one() {
+    for version in ["1.0.0", "1.2.0"] {
+        let world = SHOP.replace("  export", &format!("  import bellwether:sync/lock@{version};\n  export"));
+        let copy = format!("package bellwether:sync@{version}; interface lock {{ resource lock; }}");
+        let mut resolve = wit_bindgen_core::wit_parser::Resolve::default();
+        resolve.push_source("sync.wit", &copy).unwrap();
+        let package = resolve.push_source("shop.wit", &world).unwrap();
+        let files = folder(&[
+            ("alone/shop.wit", world.as_bytes()),
+            ("with-copy/shop.wit", world.as_bytes()),
+            ("with-copy/deps/sync/lock.wit", copy.as_bytes()),
+            ("shop.wasm", &wit_component::encode(&resolve, package).unwrap()),
+        ]);
+        for (number, path) in ["alone", "with-copy", "shop.wasm"].into_iter().enumerate() {
+            assert!(run_in(&files, &["check", &built("example-tickets"), "--world", path]).ok().contains("problems  0"));
+            let project = format!("app{number}");
+            run_in(&files, &["new", "plugin", &project, "--language", "python", "--world", path]).ok();
+            // The tools of the language read the project as it is, and its SDK finds only the current contract.
+            let mut resolve = wit_bindgen_core::wit_parser::Resolve::default();
+            resolve.push_dir(files.path().join(project).join("wit")).unwrap();
+            let contracts = resolve.package_names.keys().filter(|name| name.namespace == "bellwether");
+            assert_eq!(contracts.map(ToString::to_string).collect::<Vec<_>>(), ["bellwether:sync@1.3.0"], "{path}");
+        }
+    }
+}
+
+#[test]
+fn world_of_a_contract_before_1_is_refused_with_the_remedy() {
+    let world = SHOP.replace("  export", "  import bellwether:sync/lock@0.2.1;\n  export");
+    let copy = b"package bellwether:sync@0.2.1; interface lock { resource lock; }";
+    let files = folder(&[
+        ("alone/shop.wit", world.as_bytes()),
+        ("with-copy/shop.wit", world.as_bytes()),
+        ("with-copy/deps/sync.wit", copy),
+    ]);
+    for path in ["alone", "with-copy"] {
+        let refusal = run_in(&files, &["new", "plugin", "app", "--world", path]).failed(2);
+        assert!(refusal.contains("uses bellwether:sync@0.2.1") && refusal.contains("name version 1.3.0"), "{refusal}");
+    }
 }
 
 #[test]

@@ -15,8 +15,6 @@ mod python;
 mod rust;
 mod typescript;
 
-pub(super) use rust::CHECK_OF_EXPORTS;
-
 /// The paths and texts of source files.
 type Files = Vec<(String, String)>;
 
@@ -24,7 +22,7 @@ type Files = Vec<(String, String)>;
 ///
 /// # Errors
 /// If the world exports something that the language's tools cannot build, or that has no stubs.
-pub(super) fn generate(language: Language, world: &World, has_older_sdk: bool) -> Result<Files, Failure> {
+pub(super) fn generate(language: Language, world: &World) -> Result<Files, Failure> {
     let functions = world.functions(world.exports());
     let refused =
         |why: String| Failure::usage(format!("{why}: leave --world out, and put the world into the project's `wit` by hand"));
@@ -42,7 +40,7 @@ pub(super) fn generate(language: Language, world: &World, has_older_sdk: bool) -
         return Err(Failure::usage(obstacle));
     }
     match language {
-        Language::Rust => Ok(rust::generate(world, has_older_sdk)),
+        Language::Rust => Ok(rust::generate(world)),
         Language::Python => Ok(python::generate(world)),
         Language::TypeScript => Ok(typescript::generate(world)),
         Language::C => Err(refused("there are no stubs for C".to_owned())),

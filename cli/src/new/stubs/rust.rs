@@ -34,7 +34,7 @@ pub mod bindings {
 bindings::export!(Plugin with_types_in bindings);
 "#;
 
-pub(in crate::new) const CHECK_OF_EXPORTS: &str = "bellwether_guest::check_exports!(Plugin, bindings);\n";
+const CHECK_OF_EXPORTS: &str = "bellwether_guest::check_exports!(Plugin, bindings);\n";
 
 const FUNCTIONS: &str = "\
 // A test answers these, as in `platform::NAME::answer(|…| …)`. If the world gains a function, add its line.
@@ -54,12 +54,11 @@ fn caches_are_in_memory() {
 }
 "#;
 
-/// An older SDK has neither the wrappers nor the check of exports.
-pub(super) fn generate(world: &World, has_older_sdk: bool) -> Files {
+pub(super) fn generate(world: &World) -> Files {
     let mut writer = Writer::new(world);
     let code: String = scopes(world).iter().map(|scope| writer.scope(scope)).collect();
     let imports = writer.imports("");
-    let wrapped = if has_older_sdk { Vec::new() } else { wrapped_functions(world) };
+    let wrapped = wrapped_functions(world);
     let platform = platform_comment(world, "//", |function| {
         let found = wrapped.iter().find(|(other, _)| other.full_name() == function.full_name());
         found.map_or_else(|| writer.binding(function), |(_, name)| format!("platform::{name}"))
@@ -67,7 +66,7 @@ pub(super) fn generate(world: &World, has_older_sdk: bool) -> Files {
     let head = format!("{HEAD}\n{imports}use platform::bindings;\n{platform}\nmod platform;\n\nstruct Plugin;\n");
     vec![
         ("src/lib.rs".to_owned(), format!("{head}{code}\n#[cfg(test)]\nmod tests;\n")),
-        ("src/platform.rs".to_owned(), if has_older_sdk { PLATFORM.to_owned() } else { platform_module(world, &wrapped) }),
+        ("src/platform.rs".to_owned(), platform_module(world, &wrapped)),
         ("src/tests.rs".to_owned(), test(world).unwrap_or_else(|| TEST_OF_CACHE.to_owned())),
     ]
 }
