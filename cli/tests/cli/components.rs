@@ -37,6 +37,34 @@ fn inspect_describes_a_guest_and_a_stage() {
 }
 
 #[test]
+fn guest_of_a_contract_before_1_is_refused_by_each_command() {
+    let (program, handler, plugin) = ("wasi:cli/run@0.3.0", "wasi:http/handler@0.3.0", "my:shop/plugin");
+    for (export, command) in [
+        (program, &["run"][..]),
+        (program, &["run", "--trap-unknown-imports"]),
+        (handler, &["serve", "--listen", "127.0.0.1:0"]),
+        (plugin, &["serve", "--listen", "127.0.0.1:0"]),
+        (plugin, &["call"]),
+        (plugin, &["call", "--trap-unknown-imports"]),
+        (program, &["inspect"]),
+        (handler, &["inspect"]),
+        (plugin, &["inspect"]),
+    ] {
+        let file = compiled(&format!(
+            r#"(component
+                (import "bellwether:sync/lock@0.2.1" (instance (export "lock" (type (sub resource)))))
+                (core module $m (func (export "f"))) (core instance $i (instantiate $m))
+                (func $f (canon lift (core func $i "f")))
+                (instance (export "{export}") (export "f" (func $f))))"#
+        ));
+        let call = (command[0] == "call").then_some("f()");
+        let ended = run(&[command, &[file.path().to_str().unwrap()], call.as_slice()].concat());
+        let text = format!("{}{}", ended.stdout, ended.stderr);
+        assert!(ended.status == 126 && text.contains("lock@0.2.1") && text.contains("rebuild it"), "{command:?}: {ended:?}");
+    }
+}
+
+#[test]
 fn inspect_says_what_is_wrong_with_a_component() {
     let file = compiled(
         r#"(component (import "acme:shop/door@1.0.0" (instance (export "f" (func)))) (instance $i) (export "wasi:cli/run@0.3.0" (instance $i)))"#,
@@ -133,7 +161,7 @@ fn compile_keeps_the_code_cache_within_its_size() {
 #[test]
 fn proposal_loads_only_with_the_setting_that_its_error_names() {
     let wide = "(core module (func (result i64 i64) (i64.mul_wide_u (i64.const 2) (i64.const 3))))";
-    let (directory, stage) = (tempfile::tempdir().unwrap(), "bellwether:core/serializer@1.2.0");
+    let (directory, stage) = (tempfile::tempdir().unwrap(), "bellwether:core/serializer@1.3.0");
     let config = directory.path().join("bellwether.toml");
     for (setting, other, part) in [("maps", "wide_arithmetic", "(type (map string u8))"), ("wide_arithmetic", "maps", wide)] {
         for export in ["my:shop/plugin", stage] {

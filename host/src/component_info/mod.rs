@@ -12,6 +12,9 @@ mod read;
 
 pub use digest::ComponentDigest;
 
+/// The version of the packages in `wit/`.
+pub(crate) const CONTRACT_VERSION: &str = "1.3.0";
+
 /// A component file, described without compiling it: see `ComponentInfo::read`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ComponentInfo {
@@ -108,11 +111,8 @@ const STAGES: [(&str, StageKind); 3] = [
 ];
 
 /// The starts of interfaces by the need that they show.
-const NEEDS: [(&str, Need); 9] = [
+const NEEDS: [(&str, Need); 6] = [
     ("bellwether:*/lock", Need::Locks),
-    ("bellwether:*/read-write-lock", Need::Locks),
-    ("bellwether:*/semaphore", Need::Locks),
-    ("bellwether:*/multi-lock", Need::Locks),
     ("bellwether:*/cache", Need::Caches),
     ("wasi:filesystem/", Need::Files),
     ("wasi:sockets/", Need::Network),
@@ -184,7 +184,7 @@ impl ComponentInfo {
             }
             let interface = without_version(&import.name);
             let shows = |pattern: &str| match pattern.split_once('*') {
-                // All versions and packages of the contract have the same names for the same things.
+                // Both packages of the contract have the same names for the same things.
                 Some((start, end)) => interface.starts_with(start) && interface.ends_with(end),
                 None => interface.starts_with(pattern),
             };
@@ -248,8 +248,14 @@ pub(crate) fn is_stage(name: &str) -> bool {
     STAGES.iter().any(|(interface, _)| without_version(name) == *interface)
 }
 
-fn without_version(name: &str) -> &str {
+/// The name of an interface, up to its `@`.
+pub(crate) fn without_version(name: &str) -> &str {
     name.split_once('@').map_or(name, |(interface, _)| interface)
+}
+
+/// The three numbers of a version. `None` for any other text, and for a pre-release, which a linker takes for no other version.
+pub(crate) fn version_numbers(version: &str) -> Option<[u64; 3]> {
+    version.split('.').map(|number| number.parse().ok()).collect::<Option<Vec<_>>>()?.try_into().ok()
 }
 
 impl fmt::Display for ComponentKind {

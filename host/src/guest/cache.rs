@@ -45,7 +45,7 @@ enum Reading {
 /// The same for `outcome`.
 #[derive(ComponentType, Lower)]
 #[component(variant)]
-pub(super) enum Outcome {
+enum Outcome {
     #[component(name = "hit")]
     Hit(Bytes),
     #[component(name = "vacant")]
@@ -71,13 +71,13 @@ enum CommitOutcome {
 /// The same for `failure`.
 #[derive(ComponentType, Lower)]
 #[component(record)]
-pub(super) struct FailureReport {
-    pub(super) recorded: bool,
-    pub(super) value: Option<Bytes>,
+struct FailureReport {
+    recorded: bool,
+    value: Option<Bytes>,
 }
 
 /// What a get has read for each key. An answer is delivered last, because the guest may drop the call before it has the answer.
-pub(super) type Answers = Vec<Result<Answer, Error>>;
+type Answers = Vec<Result<Answer, Error>>;
 
 /// Adds the interface to a linker.
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T>) -> wasmtime::Result<()> {
@@ -110,10 +110,7 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]vacancy.fail", fail(this, why, pause))
 }
 
-pub(super) fn open(
-    mut guest: BellwetherCtxView<'_>,
-    (name, options): (String, Options),
-) -> Result<Resource<CacheEntry>, Failure> {
+fn open(mut guest: BellwetherCtxView<'_>, (name, options): (String, Options)) -> Result<Resource<CacheEntry>, Failure> {
     guest.ctx.check_grant(|grant| grant.cache(&name))?;
     let cache = open_or_reuse(guest.ctx, &name, options)?;
     let reserved = guest.reserve(1)?;
@@ -162,11 +159,7 @@ async fn get(
 }
 
 /// Reads the keys of one task.
-pub(super) fn read(
-    call: Call<Cache>,
-    keys: Vec<String>,
-    content: Option<Cbor>,
-) -> impl Future<Output = Result<Answers, Failure>> + Send {
+fn read(call: Call<Cache>, keys: Vec<String>, content: Option<Cbor>) -> impl Future<Output = Result<Answers, Failure>> + Send {
     call.perform(|cache| async move {
         contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: false }).await
     })
@@ -208,7 +201,7 @@ async fn read_joined(
         .collect())
 }
 
-pub(super) async fn lookup(
+async fn lookup(
     mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     keys: Vec<String>,
@@ -236,7 +229,7 @@ pub(super) async fn lookup(
     })
 }
 
-pub(super) async fn set(
+async fn set(
     mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     entries: Vec<(String, Cbor)>,
@@ -251,7 +244,7 @@ pub(super) async fn set(
     .await
 }
 
-pub(super) async fn ttl(
+async fn ttl(
     mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     keys: Vec<String>,
@@ -263,7 +256,7 @@ pub(super) async fn ttl(
     Ok(times.into_iter().map(Into::into).collect())
 }
 
-pub(super) async fn delete(
+async fn delete(
     mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     keys: Vec<String>,
@@ -273,17 +266,17 @@ pub(super) async fn delete(
     call.perform(|cache| async move { contract::delete(&cache, &keys, content.as_deref()).await }).await
 }
 
-pub(super) async fn delete_pattern(mut guest: Caller<'_>, this: Resource<CacheEntry>, pattern: String) -> Result<u64, Failure> {
+async fn delete_pattern(mut guest: Caller<'_>, this: Resource<CacheEntry>, pattern: String) -> Result<u64, Failure> {
     let call = Call::begin(&mut guest, &this, pattern.len())?;
     call.perform(|cache| async move { cache.delete_pattern(&pattern).await }).await
 }
 
-pub(super) async fn clear(mut guest: Caller<'_>, this: Resource<CacheEntry>) -> Result<u64, Failure> {
+async fn clear(mut guest: Caller<'_>, this: Resource<CacheEntry>) -> Result<u64, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|cache| async move { cache.clear().await }).await
 }
 
-pub(super) async fn invalidate_tag(mut guest: Caller<'_>, this: Resource<CacheEntry>, tag: String) -> Result<bool, Failure> {
+async fn invalidate_tag(mut guest: Caller<'_>, this: Resource<CacheEntry>, tag: String) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, tag.len())?;
     call.perform(|cache| async move { cache.invalidate_tag(&tag).await }).await
 }
@@ -372,18 +365,8 @@ async fn take(
 async fn fill(
     mut guest: Caller<'_>,
     values: Vec<(Resource<VacancyEntry>, Cbor)>,
-    options: FillOptions,
-) -> Result<Vec<Result<Filling, types::Error>>, Failure> {
-    let fillings = fill_each(&mut guest, values, options).await?;
-    Ok(fillings.into_iter().map(|filling| filling.map(Into::into).map_err(|error| guest.told(error))).collect())
-}
-
-/// `fill`, before its results are converted.
-pub(super) async fn fill_each(
-    guest: &mut Caller<'_>,
-    values: Vec<(Resource<VacancyEntry>, Cbor)>,
     FillOptions { expire, tags, .. }: FillOptions,
-) -> Result<Vec<Result<contract::Filling, Error>>, Failure> {
+) -> Result<Vec<Result<Filling, types::Error>>, Failure> {
     let vacancies = guest.with(|view| values.iter().map(|(vacancy, _)| view.shared(vacancy)).collect::<Result<Vec<_>, _>>());
     let vacancies = Arc::new(vacancies.map_err(Failure::Trap)?);
     // So the quota of resources limits how many requests one call makes.
@@ -394,34 +377,26 @@ pub(super) async fn fill_each(
     let call = guest.with(|view| Call::on(&view, Arc::clone(&vacancies), bytes));
     // If the call is refused, the vacancies never see their values, and have to be told.
     let call = call.inspect_err(|refusal| vacancies.iter().for_each(|vacancy| vacancy.not_shared(refusal)))?;
-    call.perform(|vacancies| async move {
+    let fillings = call.perform(|vacancies| async move {
         let fills = vacancies.iter().zip(values).map(|(vacancy, (_, value))| (&**vacancy, Bytes::from(value))).collect();
         Ok(contract::fill(fills, WriteOptions { expire: time(expire), tags: &tags }).await)
-    })
-    .await
+    });
+    Ok(fillings.await?.into_iter().map(|filling| filling.map(Into::into).map_err(|error| guest.told(error))).collect())
 }
 
-pub(super) async fn fail(
+async fn fail(
     mut guest: Caller<'_>,
     this: Resource<VacancyEntry>,
     why: String,
     pause: Option<Milliseconds>,
 ) -> Result<FailureReport, Failure> {
-    report_failure(Call::begin(&mut guest, &this, why.len())?, why, pause).await
-}
-
-/// `fail`, after the call has begun.
-pub(super) async fn report_failure(
-    call: Call<Vacancy>,
-    why: String,
-    pause: Option<Milliseconds>,
-) -> Result<FailureReport, Failure> {
+    let call = Call::begin(&mut guest, &this, why.len())?;
     let failure = call.perform(|vacancy| async move { contract::fail(&vacancy, &why, time(pause)).await }).await?;
     Ok(FailureReport { recorded: failure.recorded, value: failure.value })
 }
 
 /// Begins a call whose arguments are keys and content.
-pub(super) fn begin(
+fn begin(
     guest: &mut Caller<'_>,
     this: &Resource<CacheEntry>,
     keys: &[String],

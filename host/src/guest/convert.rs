@@ -21,16 +21,6 @@ pub enum Failure {
     Trap(wasmtime::Error),
 }
 
-impl Failure {
-    /// Converts this to a trap, for functions that cannot return an error.
-    pub(super) fn into_trap(self) -> wasmtime::Error {
-        match self {
-            Self::Answer(error) => wasmtime::Error::new(error),
-            Self::Trap(trap) => trap,
-        }
-    }
-}
-
 impl<E: Into<Error>> From<E> for Failure {
     fn from(error: E) -> Self {
         Self::Answer(error.into())

@@ -3,8 +3,6 @@
 //! Wasmtime generates much code for each type of closure that it gets. So functions are passed as pointers, and [`Caller`] hides the
 //! type of the store: functions with the same signature share that code, and each body is compiled once.
 
-use std::marker::PhantomData;
-
 use futures_util::future::BoxFuture;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, ComponentNamedList, Lift, LinkerInstance, Lower, Resource, ResourceType};
@@ -15,15 +13,14 @@ use super::convert::Failure;
 use super::view::{BellwetherCtxView, BellwetherView};
 use crate::error::Error;
 
-/// An interface that guests can import, while it is added to a linker. `E` is the `error` of its version.
-pub(super) struct Interface<'l, T: 'static, E = types::Error> {
+/// An interface that guests can import, while it is added to a linker.
+pub(super) struct Interface<'l, T: 'static> {
     instance: LinkerInstance<'l, T>,
     calls: Calls,
-    error: PhantomData<E>,
 }
 
 /// The results of a function that can fail. The outer error is a trap.
-type Returned<A, E> = wasmtime::Result<(Result<A, E>,)>;
+type Returned<A> = wasmtime::Result<(Result<A, types::Error>,)>;
 
 /// How a guest calls what takes time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,9 +31,9 @@ pub(crate) enum Calls {
     Blocking,
 }
 
-impl<'l, T: BellwetherView + 'static, E: From<Error> + Lower + 'static> Interface<'l, T, E> {
+impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
     pub(super) fn new(instance: LinkerInstance<'l, T>, calls: Calls) -> Self {
-        Self { instance, calls, error: PhantomData }
+        Self { instance, calls }
     }
 
     /// Adds a resource.
@@ -58,7 +55,7 @@ impl<'l, T: BellwetherView + 'static, E: From<Error> + Lower + 'static> Interfac
     {
         self.instance.func_wrap(name, move |mut store: StoreContextMut<'_, T>, arguments| {
             let answer = function(store.data_mut().bellwether(), arguments);
-            returned::<A, E>(Caller::Suspended(store.data_mut().bellwether()), answer)
+            returned(Caller::Suspended(store.data_mut().bellwether()), answer)
         })
     }
 
@@ -81,24 +78,11 @@ impl<'l, T: BellwetherView + 'static, E: From<Error> + Lower + 'static> Interfac
     pub(super) fn call<P, A>(
         &mut self,
         name: &str,
-        function: fn(Caller<'_>, P) -> BoxFuture<'_, Returned<A, E>>,
+        function: fn(Caller<'_>, P) -> BoxFuture<'_, Returned<A>>,
     ) -> wasmtime::Result<()>
     where
         P: ComponentNamedList + Lift + 'static,
         A: Lower + 'static,
-    {
-        self.plain_call(name, function)
-    }
-
-    /// The same for a function with any results.
-    pub(super) fn plain_call<P, R>(
-        &mut self,
-        name: &str,
-        function: fn(Caller<'_>, P) -> BoxFuture<'_, wasmtime::Result<R>>,
-    ) -> wasmtime::Result<()>
-    where
-        P: ComponentNamedList + Lift + 'static,
-        R: ComponentNamedList + Lower + 'static,
     {
         match self.calls {
             Calls::Concurrent => {
@@ -125,7 +109,7 @@ macro_rules! call {
 pub(super) use call;
 
 /// Converts the answer of a call.
-pub(super) fn returned<A, E: From<Error>>(mut guest: Caller<'_>, answer: Result<A, Failure>) -> Returned<A, E> {
+pub(super) fn returned<A>(mut guest: Caller<'_>, answer: Result<A, Failure>) -> Returned<A> {
     match answer {
         Ok(answer) => Ok((Ok(answer),)),
         Err(Failure::Answer(error)) => Ok((Err(guest.told(error)),)),
@@ -155,7 +139,7 @@ impl Caller<'_> {
     }
 
     /// Converts an error that the guest gets, and keeps it for the case that the guest ends without a word about it.
-    pub(super) fn told<E: From<Error>>(&mut self, error: Error) -> E {
+    pub(super) fn told(&mut self, error: Error) -> types::Error {
         self.with(|view| {
             view.ctx.observe_error(&error);
             view.ctx.last_error = Some(error.clone());

@@ -41,20 +41,8 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]guard.hand-over", hand_over(this))
 }
 
-pub(super) fn open(
-    mut guest: BellwetherCtxView<'_>,
-    (target, options): (Target, Options),
-) -> Result<Resource<LockEntry>, Failure> {
-    let (lock, reserved) = open_target(&guest, target, &options)?;
-    guest.insert(lock, reserved)
-}
-
 /// Opens a lock within the guest's grant and quotas.
-pub(super) fn open_target(
-    guest: &BellwetherCtxView<'_>,
-    target: Target,
-    options: &Options,
-) -> Result<(AnyLock, Reservation), Failure> {
+fn open(mut guest: BellwetherCtxView<'_>, (target, options): (Target, Options)) -> Result<Resource<LockEntry>, Failure> {
     let BellwetherCtx { locks, lock_use, .. } = &*guest.ctx;
     let target = contract::Target::from(target);
     let class = options.lock_class.as_ref().map(|class| Class { name: &class.name, note: class.note.as_deref() });
@@ -67,24 +55,12 @@ pub(super) fn open_target(
     let lock = AnyLock::open(locks, &target, class, rules.apply(options)?)?;
     let reserved = guest.reserve(lock.name_count())?;
     target.names().iter().try_for_each(|name| lock_use.add(name, options.lease.is_none()))?;
-    Ok((lock, reserved))
-}
-
-pub(super) async fn acquire(
-    mut guest: Caller<'_>,
-    this: Resource<LockEntry>,
-    wait: Wait,
-) -> Result<Option<Resource<GuardEntry>>, Failure> {
-    let call = Call::begin(&mut guest, &this, 0)?;
-    keep_guard(guest, call, wait).await
+    guest.insert(lock, reserved)
 }
 
 /// Waits for a guard and adds it to the guest's table. Its quota is reserved before.
-pub(super) async fn keep_guard(
-    mut guest: Caller<'_>,
-    mut call: Call<AnyLock>,
-    wait: Wait,
-) -> Result<Option<Resource<GuardEntry>>, Failure> {
+async fn acquire(mut guest: Caller<'_>, this: Resource<LockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
+    let mut call = Call::begin(&mut guest, &this, 0)?;
     let reserved = prepare_guard(&mut guest, &mut call)?;
     let _observed = if matches!(wait, Wait::None) { None } else { guest.observe_lock_wait(&call.native) };
     let guard = call.perform_waiting(&mut guest, move |lock| async move { lock.acquire(wait.into()).await }).await?;
@@ -101,55 +77,51 @@ fn prepare_guard(guest: &mut Caller<'_>, call: &mut Call<AnyLock>) -> Result<Res
     })
 }
 
-pub(super) async fn available(mut guest: Caller<'_>, this: Resource<LockEntry>) -> Result<u32, Failure> {
+async fn available(mut guest: Caller<'_>, this: Resource<LockEntry>) -> Result<u32, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|lock| async move { lock.available().await }).await
 }
 
-pub(super) async fn adopt(
-    mut guest: Caller<'_>,
-    this: Resource<LockEntry>,
-    token: String,
-) -> Result<Resource<GuardEntry>, Failure> {
+async fn adopt(mut guest: Caller<'_>, this: Resource<LockEntry>, token: String) -> Result<Resource<GuardEntry>, Failure> {
     let mut call = Call::begin(&mut guest, &this, token.len())?;
     let reserved = prepare_guard(&mut guest, &mut call)?;
     let guard = call.perform(|lock| async move { lock.adopt(&token).await }).await?;
     guest.with(|mut view| view.insert(guard, reserved))
 }
 
-pub(super) fn fence(guest: &BellwetherCtxView<'_>, (this,): (Resource<GuardEntry>,)) -> wasmtime::Result<(u64,)> {
+fn fence(guest: &BellwetherCtxView<'_>, (this,): (Resource<GuardEntry>,)) -> wasmtime::Result<(u64,)> {
     Ok((guest.native(&this)?.fence(),))
 }
 
-pub(super) async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseconds) -> Result<(), Failure> {
+async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseconds) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     let lock_use = lock_use(&mut guest);
     call.perform(|guard| async move { lock_use.extend(&guard, Duration::from_millis(by)).await }).await
 }
 
-pub(super) async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
+async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.charge_renewals(call.native.name_count())?;
     call.perform(|guard| async move { guard.renew().await }).await
 }
 
-pub(super) async fn remaining(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
+async fn remaining(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
     let call = Call::begin_without_grant(&mut guest, &this)?;
     let lock_use = lock_use(&mut guest);
     Ok(call.perform(|guard| async move { lock_use.remaining(&guard).await }).await?.map(millis))
 }
 
-pub(super) async fn lost(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
+async fn lost(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin_without_grant(&mut guest, &this)?;
     call.perform(|guard| async move { Ok(guard.lost().await) }).await.map(drop)
 }
 
-pub(super) async fn release(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
+async fn release(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin_without_grant(&mut guest, &this)?;
     call.perform(|guard| async move { guard.release().await }).await
 }
 
-pub(super) async fn hand_over(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<String, Failure> {
+async fn hand_over(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<String, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     if let AnyGuard::OneName(guard) = &*call.native {
         guest.with(|view| view.ctx.caches.count_written(guard.stored_bytes()))?;

@@ -52,15 +52,13 @@ pub mod observer;
 mod quota;
 mod reuse;
 mod rights;
-mod v0;
 mod view;
 
 pub use crate::account::Caller;
 #[doc(hidden)]
 pub use crate::compat::renamed::guest::*;
 pub use grant::{Directory, Grant, Names};
-pub(crate) use interface::Calls;
 pub use limits::CallLimits;
 pub(crate) use rights::PolicySource;
 pub use view::{BellwetherCtx, BellwetherCtxView, BellwetherView, HasBellwether, add_locks_and_caches_to_linker, add_to_linker};
-pub(crate) use view::{PACKAGES, Package};
+pub(crate) use view::{INTERFACES, PACKAGES};

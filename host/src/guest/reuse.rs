@@ -6,7 +6,6 @@ use std::any::Any;
 
 use super::call::Entry;
 use super::keyvalue::{Bucket, Cas};
-use super::v0::ReadWriteLock;
 use super::view::{BellwetherCtx, BellwetherCtxView};
 use crate::cache::Cache;
 use crate::cache::contract::Revision;
@@ -33,8 +32,7 @@ impl BellwetherCtxView<'_> {
     /// Resets what is counted for each call.
     pub(crate) fn reset_counts(&mut self) {
         let open_names = self.table.iter_mut().flat_map(|resource| {
-            let of_pair = resource.downcast_ref::<Entry<ReadWriteLock>>().map(|pair| &*pair.native().read);
-            let of_lock = resource.downcast_ref::<Entry<AnyLock>>().map(Entry::native).or(of_pair).map(AnyLock::names);
+            let of_lock = resource.downcast_ref::<Entry<AnyLock>>().map(Entry::native).map(AnyLock::names);
             let of_guard = resource.downcast_ref::<Entry<AnyGuard>>().map(|guard| guard.native().names());
             of_lock.into_iter().flatten().chain(of_guard.into_iter().flatten())
         });
@@ -85,7 +83,6 @@ fn harmless_share(resource: &dyn Any) -> Option<u64> {
     share(resource, |_: &Cache| true)
         .or_else(|| share(resource, |_: &AnyLock| true))
         .or_else(|| share(resource, |guard: &AnyGuard| is_given_up(guard.loss())))
-        .or_else(|| share(resource, |_: &ReadWriteLock| true))
         .or_else(|| share(resource, |_: &Bucket| true))
         .or_else(|| share(resource, |_: &Cas| true))
         .or_else(|| share(resource, |revision: &Revision| !revision.is_open()))

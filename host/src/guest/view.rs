@@ -11,58 +11,22 @@ use super::limits::CallLimits;
 use super::observer::Observer;
 use super::quota::{LockRules, LockUse, Quota};
 use super::rights::Rights;
-use super::{Caller, cache, keyvalue, lock, v0};
+use super::{Caller, cache, keyvalue, lock};
 use crate::account::Account;
 use crate::cache::{Cache, Caches};
+use crate::component_info::CONTRACT_VERSION;
 use crate::engine::EpochTicker;
 use crate::error::Error;
 use crate::lock::Locks;
 
-/// A version of a package, with the interfaces that guests can import from it.
-#[derive(Debug)]
-pub(crate) struct Package {
-    pub(crate) name: &'static str,
-    pub(crate) version: &'static str,
-    pub(crate) interfaces: &'static [&'static str],
-    pub(crate) calls: Calls,
-}
+/// The packages that guests can import, and how guests call their functions.
+pub(crate) const PACKAGES: [(&str, Calls); 2] = [("bellwether:core", Calls::Concurrent), ("bellwether:sync", Calls::Blocking)];
 
-/// The newest first. Guests that were built against earlier versions keep running.
-pub(crate) const PACKAGES: [Package; 13] = [
-    Package { name: "bellwether:core", version: VERSION, interfaces: INTERFACES, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: VERSION, interfaces: INTERFACES, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "1.2.0", interfaces: INTERFACES, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: "1.2.0", interfaces: INTERFACES, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "1.1.0", interfaces: INTERFACES, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: "1.1.0", interfaces: INTERFACES, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "1.0.0", interfaces: INTERFACES, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: "1.0.0", interfaces: INTERFACES, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "0.2.1", interfaces: INTERFACES_0_2, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: "0.2.1", interfaces: INTERFACES_0_2, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "0.2.0", interfaces: INTERFACES_0_2, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: "0.2.0", interfaces: INTERFACES_0_2, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "0.1.0", interfaces: INTERFACES, calls: Calls::Concurrent },
-];
+/// The interfaces that guests can import from each package.
+pub(crate) const INTERFACES: [&str; 3] = ["types", "lock", "cache"];
 
-impl Package {
-    /// Whether a linker that has this package serves the imports of an older one too. It does if their versions are compatible.
-    fn serves(&self, older: &Self) -> bool {
-        // As in 0.2 and 1.
-        let series = |Self { version, .. }: &Self| {
-            if version.starts_with("0.") { version.rsplit_once('.') } else { version.split_once('.') }.map(|(series, _)| series)
-        };
-        self.name == older.name && series(self) == series(older)
-    }
-}
-
-/// The version in `wit/`.
-const VERSION: &str = "1.3.0";
-
-const INTERFACES: &[&str] = &["types", "lock", "cache"];
-const INTERFACES_0_2: &[&str] = &["types", "lock", "read-write-lock", "semaphore", "multi-lock", "cache"];
-
-/// Adds everything that guests can import from all versions of `bellwether:core` and `bellwether:sync`, and from
-/// `wasi:keyvalue`. The linker's engine needs `Config::wasm_component_model_async`.
+/// Adds everything that guests can import from `bellwether:core`, `bellwether:sync` and `wasi:keyvalue`. The linker then serves
+/// guests of every earlier 1.x too. Its engine needs `Config::wasm_component_model_async`.
 ///
 /// The [`BellwetherCtx`] in a guest's store decides what the guest may do with them.
 ///
@@ -78,19 +42,12 @@ pub fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> was
 /// # Errors
 /// If the linker already has one of the interfaces.
 pub fn add_locks_and_caches_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> wasmtime::Result<()> {
-    let newest =
-        PACKAGES.iter().enumerate().filter(|(at, package)| !PACKAGES.iter().take(*at).any(|newer| newer.serves(package)));
-    for (_, Package { name: package, version, interfaces, calls }) in newest {
-        for interface in *interfaces {
-            let instance = linker.instance(&format!("{package}/{interface}@{version}"))?;
-            match *interface {
-                _ if *version != VERSION => v0::add_interface(interface, instance, *calls)?,
-                "lock" => lock::add_to_linker(Interface::new(instance, *calls))?,
-                "cache" => cache::add_to_linker(Interface::new(instance, *calls))?,
-                // `types` has no functions.
-                _ => {}
-            }
-        }
+    for (package, calls) in PACKAGES {
+        let name = |interface| format!("{package}/{interface}@{CONTRACT_VERSION}");
+        // It has no functions.
+        linker.instance(&name("types"))?;
+        lock::add_to_linker(Interface::new(linker.instance(&name("lock"))?, calls))?;
+        cache::add_to_linker(Interface::new(linker.instance(&name("cache"))?, calls))?;
     }
     Ok(())
 }

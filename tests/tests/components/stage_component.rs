@@ -462,11 +462,11 @@ fn component_that_is_no_stage_is_rejected_with_a_reason() {
             exporting("wasi:cli/run@0.3.0"),
             vec!["exports no stage", "bellwether:core/identity@1.3.0", "bellwether:core/compressor@1.3.0"],
         ),
-        ("a stage with no functions", exporting("bellwether:core/serializer@0.2.0"), vec!["differs from the WIT", "serialize"]),
+        ("a stage with no functions", exporting("bellwether:core/serializer@1.3.0"), vec!["differs from the WIT", "serialize"]),
         (
             "imports",
-            importing(&["bellwether:core/lock@0.1.0", "wasi:random/random@0.2.3", "wasi:http/types@0.2.3"]),
-            vec!["imports bellwether:core/lock@0.1.0, wasi:http/types@0.2.3, which stages cannot import"],
+            importing(&["bellwether:core/lock@1.3.0", "wasi:random/random@0.2.3", "wasi:http/types@0.2.3"]),
+            vec!["imports bellwether:core/lock@1.3.0, wasi:http/types@0.2.3, which stages cannot import"],
         ),
     ] {
         let error = ENGINE.load("the-stage", &wasm, limits()).unwrap_err();

@@ -79,6 +79,45 @@ async fn entries_of_former_programs_stay_readable_by_any_build() {
     }
 }
 
+/// A serializer that stores values unchanged, once it has its settings. It imports `types`, as the bindings of every SDK do.
+fn plain_serializer(version: &str) -> Vec<u8> {
+    let lift = r#"(memory (core memory $i "memory")) (realloc (core func $i "realloc"))"#;
+    let text = format!(
+        r#"(component
+            (import "bellwether:core/types@{version}" (instance (type $cbor (list u8)) (export "cbor" (type (eq $cbor)))))
+            (core module $m
+                (memory (export "memory") 1)
+                (global $configured (mut i32) (i32.const 0))
+                (func (export "realloc") (param i32 i32 i32 i32) (result i32) i32.const 1024)
+                (func (export "configure") (param i32 i32) (result i32) (global.set $configured (i32.const 1)) i32.const 0)
+                (func (export "same") (param i32 i32) (result i32)
+                    (if (i32.eqz (global.get $configured)) (then unreachable))
+                    (i32.store (i32.const 4) (local.get 0))
+                    (i32.store (i32.const 8) (local.get 1))
+                    i32.const 0))
+            (core instance $i (instantiate $m))
+            (func $same (param "bytes" (list u8)) (result (result (list u8) (error string))) (canon lift (core func $i "same") {lift}))
+            (func $configure (param "settings" (list (tuple string (list u8)))) (result (result (error string)))
+                (canon lift (core func $i "configure") {lift}))
+            (instance (export "bellwether:core/settings@{version}") (export "configure" (func $configure)))
+            (instance (export "bellwether:core/serializer@{version}") (export "serialize" (func $same)) (export "deserialize" (func $same))))"#
+    );
+    wat::parse_str(text).unwrap()
+}
+
+#[tokio::test]
+async fn stages_of_every_contract_load_with_their_settings() {
+    let engine = StageEngine::new(&StageEngineOptions { code_cache: code_cache(), reserved: 0 }).unwrap();
+    for version in ["0.2.0", "0.2.1", "1.0.0", "1.3.0", "1.99.0"] {
+        let component = engine.load("plain", &plain_serializer(version), StageLimits::default()).unwrap();
+        let stages = Stages::builtin().with_serializer("plain", component.serializer().unwrap()).unwrap();
+        let cache =
+            Caches::new(Arc::new(MemoryStore::new())).with_stages(stages).cache("pages").serializer("plain").open().unwrap();
+        cache.set("a", &7, None).await.unwrap();
+        assert_eq!(cache.get("a").await.unwrap(), Some(7), "{version}");
+    }
+}
+
 #[tokio::test]
 async fn entries_of_components_are_refreshed_and_invalidated_on_a_server() {
     let server = Server::start().unwrap();

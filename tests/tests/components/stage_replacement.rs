@@ -78,9 +78,9 @@ fn build(number: u8) -> Vec<u8> {
                 (memory (core memory $i "memory")) (realloc (core func $i "realloc")) (post-return (core func $i "done"))))
             (func $decompressed (type $decompress) (canon lift (core func $i "decompress")
                 (memory (core memory $i "memory")) (realloc (core func $i "realloc")) (post-return (core func $i "done"))))
-            (instance (export "bellwether:core/serializer@0.2.0")
+            (instance (export "bellwether:core/serializer@1.3.0")
                 (export "serialize" (func $serialize)) (export "deserialize" (func $deserialize)))
-            (instance (export "bellwether:core/compressor@0.2.0")
+            (instance (export "bellwether:core/compressor@1.3.0")
                 (export "compress" (func $compressed)) (export "decompress" (func $decompressed)))
         )"#
     );

@@ -15,7 +15,7 @@ const WORLDS: &str = "worlds.wit";
 /// A copy of `bellwether:core` for the library. A crate has to contain what it is built from, and not every checkout has links.
 pub(crate) fn core_package(root: &Path) -> Result<Files> {
     let mut files = read_folder(&root.join("wit"))?;
-    files.retain(|name, _| !name.starts_with("previous") && !name.starts_with("sync"));
+    files.retain(|name, _| !name.starts_with("sync"));
     Ok(files)
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use super::source::Wasm;
 use super::unknown_imports::UnknownImports;
-use crate::component_info::{ComponentInfo, ComponentKind, Language, is_stage};
+use crate::component_info::{CONTRACT_VERSION, ComponentInfo, ComponentKind, Language, is_stage, version_numbers};
 use crate::error::{Error, Invalid};
-use crate::guest::{Calls, PACKAGES, Package};
+use crate::guest::{INTERFACES, PACKAGES};
 use crate::runtime::wasi;
 use crate::stage::component;
 
@@ -111,8 +111,10 @@ pub(crate) fn of_program(info: &ComponentInfo, unknown: UnknownImports) -> Optio
 
 /// Why no platform can load a plugin.
 fn of_plugin(info: &ComponentInfo) -> Option<String> {
-    let incompatible = needed_imports(info).find(|name| is_incompatible(name)).and_then(other_version);
-    incompatible.or_else(|| waiting_import(info, SYNCHRONOUS_EXPORTS).filter(|_| !info.may_export_async()))
+    let incompatible = needed_imports(info).find(|name| own_package(name).is_some() && compatible_version(name).is_none());
+    incompatible
+        .and_then(other_version)
+        .or_else(|| waiting_import(info, SYNCHRONOUS_EXPORTS).filter(|_| !info.may_export_async()))
 }
 
 /// The text for the first import that synchronous `exports` cannot call.
@@ -144,32 +146,32 @@ fn needed_imports(info: &ComponentInfo) -> impl Iterator<Item = &str> {
     needed.map(|import| import.name.as_str())
 }
 
-/// Whether an import of one of our packages has no version here that the linker could take for it.
-fn is_incompatible(import: &str) -> bool {
-    /// What compatible versions have in common.
-    fn series(version: &str) -> impl Iterator<Item = &str> {
-        version.split('.').take(if version.starts_with("0.") { 2 } else { 1 })
-    }
-    let (path, version) = import.split_once('@').unwrap_or((import, ""));
-    let Some((package, interface)) = path.split_once('/') else { return false };
-    let mut versions = PACKAGES.iter().filter(|own| own.name == package).peekable();
-    versions.peek().is_some()
-        && !versions.any(|own| own.interfaces.contains(&interface) && series(own.version).eq(series(version)))
+/// The package of an import, if it is one of [`PACKAGES`].
+fn own_package(import: &str) -> Option<&str> {
+    import.split('/').next().filter(|package| PACKAGES.iter().any(|(own, _)| own == package))
+}
+
+/// The version of an import that the linker takes for one of our interfaces. It takes any 1.x, because minor versions only add.
+fn compatible_version(import: &str) -> Option<[u64; 3]> {
+    let (interface, version) = import.strip_prefix(own_package(import)?)?.strip_prefix('/')?.split_once('@')?;
+    version_numbers(version).filter(|[major, ..]| *major == 1 && INTERFACES.contains(&interface))
 }
 
 pub(crate) fn is_accepted(name: &str) -> bool {
     if wasi::config::INTERFACES.contains(&name) || wasi::logging::INTERFACES.contains(&name) {
         return true;
     }
+    if let Some(version) = compatible_version(name) {
+        return Some(version) <= version_numbers(CONTRACT_VERSION);
+    }
     let Some((path, version)) = name.split_once('@') else { return false };
     let Some((package, interface)) = path.split_once('/') else { return false };
-    let is_own = |own: &Package| own.name == package && own.version == version && own.interfaces.contains(&interface);
     let is_version =
         |known: &str| if known.ends_with('.') { version.starts_with(known) && !version.contains('-') } else { version == known };
     let is_of = |(name, known, interfaces): &(&str, &str, &str)| {
         *name == package && is_version(known) && interfaces.split(' ').any(|name| name == interface)
     };
-    PACKAGES.iter().any(is_own) || IMPORTS.iter().any(is_of)
+    IMPORTS.iter().any(is_of)
 }
 
 /// Whether a component can have this import although its author's code never calls it.
@@ -182,10 +184,15 @@ pub(crate) fn other_version(import: &str) -> Option<String> {
     if !import.starts_with(NAMESPACE) || is_accepted(import) {
         return None;
     }
-    let versions: Vec<_> =
-        PACKAGES.iter().filter(|package| import.split('/').next() == Some(package.name)).map(interfaces).collect();
-    let remedy = if versions.is_empty() { newest_interfaces(" or ") } else { versions.join(" or ") };
-    Some(format!("imports `{import}`, which this version does not have: build it against {remedy}"))
+    let present = own_package(import).map_or_else(|| all_interfaces(" or "), interfaces);
+    Some(if import.contains("@0.") {
+        format!(
+            "imports `{import}`, and guests of a contract before 1.0 no longer run: rebuild it with the present SDK, or build it \
+             against {present}, whose files `bellwether wit DIR` writes"
+        )
+    } else {
+        format!("imports `{import}`, which this version does not have: build it against {present}")
+    })
 }
 
 /// The text for a component without `run`.
@@ -208,14 +215,13 @@ pub(crate) fn without_run(exports: &[&str], language: Option<Language>) -> Strin
 
 /// The text for a component with synchronous exports that imports an asynchronous function. It would trap when it waits.
 pub(crate) fn cannot_wait(import: &str, function: &str, exports: &str) -> String {
-    // Only a package of the same major version has the same functions.
-    let major = import.rsplit_once('@').and_then(|(_, version)| version.split('.').next());
-    let blocking = || PACKAGES.iter().filter(|package| package.calls == Calls::Blocking);
-    let synchronous = blocking().find(|package| package.version.split('.').next() == major).or_else(|| blocking().next());
-    let synchronous = synchronous.map(|Package { name, version, .. }| format!("{name}@{version}")).unwrap_or_default();
+    // The synchronous package of that version would be refused too.
+    if let Some(text) = other_version(import) {
+        return text;
+    }
     format!(
-        "imports the asynchronous `{import}` ({function}), and {exports} could not wait for it: import the same interface of `{synchronous}`, \
-         or export asynchronous functions, as `main!` of the guest SDK does"
+        "imports the asynchronous `{import}` ({function}), and {exports} could not wait for it: import the same interface of \
+         `bellwether:sync@{CONTRACT_VERSION}`, or export asynchronous functions, as `main!` of the guest SDK does"
     )
 }
 
@@ -237,18 +243,17 @@ fn wasi_versions(package: &str) -> impl Iterator<Item = String> {
 
 fn all_packages() -> String {
     format!(
-        "{} or an earlier version, `wasi:keyvalue`, `wasi:config`, `wasi:logging`, and WASI 0.2 and 0.3{}",
-        newest_interfaces(" and "),
+        "{} or an earlier 1.x, `wasi:keyvalue`, `wasi:config`, `wasi:logging`, and WASI 0.2 and 0.3{}",
+        all_interfaces(" and "),
         if cfg!(feature = "http") { "" } else { " without HTTP" }
     )
 }
 
-fn newest_interfaces(and: &str) -> String {
-    let [newest, ..] = &PACKAGES;
-    PACKAGES.iter().filter(|package| package.version == newest.version).map(interfaces).collect::<Vec<_>>().join(and)
+fn all_interfaces(and: &str) -> String {
+    PACKAGES.map(|(package, _)| interfaces(package)).join(and)
 }
 
-/// In the form `bellwether:core/{lock,cache}@0.1.0`.
-fn interfaces(Package { name, version, interfaces, .. }: &Package) -> String {
-    format!("`{name}/{{{}}}@{version}`", interfaces.join(","))
+/// In the form `bellwether:core/{lock,cache}@1.3.0`.
+fn interfaces(package: &str) -> String {
+    format!("`{package}/{{{}}}@{CONTRACT_VERSION}`", INTERFACES.join(","))
 }

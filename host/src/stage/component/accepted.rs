@@ -1,7 +1,7 @@
 //! Which components can be stages, decided by the names of their exports and imports, before anything is compiled.
 
 use super::{exports, sandbox};
-use crate::component_info::{ComponentInfo, Language};
+use crate::component_info::{ComponentInfo, Language, is_stage};
 
 /// Why a component cannot be a stage, and what to change.
 pub(crate) fn refusal(info: &ComponentInfo) -> Option<String> {
@@ -17,7 +17,7 @@ pub(crate) fn refusal(info: &ComponentInfo) -> Option<String> {
             _ => text,
         });
     }
-    (!info.exports().any(exports::is_stage)).then(exports::no_stage)
+    (!info.exports().any(is_stage)).then(exports::no_stage)
 }
 
 /// The text for imports that stages cannot have.

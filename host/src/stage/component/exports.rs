@@ -1,7 +1,7 @@
-//! Finds the stages that a component exports, for all supported versions of the WIT.
+//! Finds the stages that a component exports.
 //!
-//! Functions are found by name and checked by type, so the same code serves all versions of `bellwether:core` in which they are the same.
-//! Generated bindings would serve only one version.
+//! A built stage is the only reader of its entries, so stages of every contract have to load. Their functions have never changed, and
+//! must not. They are found by name and checked by type, because generated bindings would serve only one version.
 
 use bytes::Bytes;
 use wasmtime::Store;
@@ -9,9 +9,7 @@ use wasmtime::component::{Component, ComponentExportIndex, Instance, TypedFunc};
 
 use super::settings::LoadedSettings;
 use super::state::InstanceState;
-
-/// The versions whose stages have the functions below, the newest first.
-const VERSIONS: [&str; 7] = ["1.3.0", "1.2.0", "1.1.0", "1.0.0", "0.2.1", "0.2.0", "0.1.0"];
+use crate::component_info::{CONTRACT_VERSION, version_numbers, without_version};
 
 /// The interfaces of stages.
 const STAGES: [&str; 3] = ["identity", "serializer", "compressor"];
@@ -100,15 +98,9 @@ impl Exports {
     }
 }
 
-/// Whether an export with this name is a stage.
-pub(super) fn is_stage(export: &str) -> bool {
-    VERSIONS.iter().any(|version| STAGES.iter().any(|stage| name(stage, version) == export))
-}
-
 /// The text for a component that exports no stage.
 pub(super) fn no_stage() -> String {
-    let [newest, ..] = VERSIONS;
-    let [identity, serializer, compressor] = STAGES.map(|stage| name(stage, newest));
+    let [identity, serializer, compressor] = STAGES.map(|stage| format!("{}@{CONTRACT_VERSION}", interface(stage)));
     format!("exports no stage: export {identity}, {serializer} or {compressor}")
 }
 
@@ -122,10 +114,10 @@ struct Exported<'a> {
 impl<'a> Exported<'a> {
     /// Finds a stage in the newest version that the component exports.
     fn find(component: &'a Component, stage: &str) -> Option<Self> {
-        VERSIONS.iter().find_map(|version| {
-            let name = name(stage, version);
-            component.get_export_index(None, &name).map(|index| Self { component, name, index })
-        })
+        let (ty, wanted) = (component.component_type(), interface(stage));
+        let names = ty.exports(component.engine()).map(|(name, _)| name).filter(|name| without_version(name) == wanted);
+        let name = names.max_by_key(|name| version_numbers(name.split_once('@')?.1))?;
+        Some(Self { component, name: name.to_owned(), index: component.get_export_index(None, name)? })
     }
 
     fn function(&self, function: &str) -> Result<ComponentExportIndex, String> {
@@ -135,7 +127,7 @@ impl<'a> Exported<'a> {
     }
 }
 
-/// The name under which a stage is exported.
-fn name(stage: &str, version: &str) -> String {
-    format!("bellwether:core/{stage}@{version}")
+/// The name under which a stage is exported, without its version.
+fn interface(stage: &str) -> String {
+    format!("bellwether:core/{stage}")
 }

@@ -1,13 +1,14 @@
-//! A guest that uses `bellwether:sync@1.0.0` without an SDK. Its argument names a scenario, and it traps if a result is unexpected.
+//! A guest that uses `bellwether:sync` without an SDK. Its argument names a scenario, and it traps if a result is unexpected.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a trap is how a test guest fails")]
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../../wit/previous/1.0.0/sync", world: "imports" });
+    wit_bindgen::generate!({ path: "../../../wit/sync", world: "imports" });
 }
 mod caches;
 mod locks;
+mod updates;
 
 use bindings::bellwether::sync::types::{Error, ErrorKind};
 
@@ -24,6 +25,9 @@ fn main() {
         "herd" => caches::herd(),
         "joined" => caches::joined(),
         "lookups" => caches::lookups(),
+        "revisions" => updates::revisions(),
+        "operations" => updates::operations(),
+        "rates" => updates::rates(),
         other => panic!("there is no scenario {other}"),
     }
     println!("works");

@@ -5,7 +5,7 @@ use bindings::bellwether::sync::cache::{self, EntryOptions, Expiry, Herd, Option
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../../wit/previous/1.0.0/sync", world: "imports" });
+    wit_bindgen::generate!({ path: "first.wit" });
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

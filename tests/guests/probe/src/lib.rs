@@ -17,7 +17,6 @@ mod imports;
 mod kinds;
 mod locks;
 mod misbehave;
-mod previous;
 mod tags;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
@@ -71,8 +70,6 @@ impl bindings::exports::wasi::cli::run::Guest for Probe {
             ["class", rest @ ..] => classes::run(rest).await,
             ["kinds", rest @ ..] => kinds::run(rest).await,
             ["cache", rest @ ..] => caches::run(rest).await,
-            ["batch", "queue"] => previous::queue().await,
-            ["previous", rest @ ..] => previous::run(rest).await,
             ["batch", rest @ ..] => batches::run(rest).await,
             ["tags", rest @ ..] => tags::run(rest).await,
             ["herd", rest @ ..] => herds::run(rest).await,

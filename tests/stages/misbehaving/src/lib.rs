@@ -14,14 +14,14 @@ mod bindings {
     #![allow(missing_docs, clippy::pedantic, reason = "generated")]
 
     wit_bindgen::generate!({
-        path: "../../../wit/previous/1.0.0",
+        path: "../../../wit",
         inline: "
             package test:misbehaving;
 
             world all-stages {
-                include bellwether:core/identity-stage@1.0.0;
-                include bellwether:core/serializer-stage@1.0.0;
-                include bellwether:core/compressor-stage@1.0.0;
+                include bellwether:core/identity-stage@1.3.0;
+                include bellwether:core/serializer-stage@1.3.0;
+                include bellwether:core/compressor-stage@1.3.0;
             }
         ",
         world: "test:misbehaving/all-stages",

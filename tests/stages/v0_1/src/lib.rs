@@ -1,7 +1,6 @@
-//! A stage of all three kinds that is built against version 0.1.0 of the contract, as it is kept in `wit/previous/0.1.0`. It marks
-//! what passes through it.
+//! A stage of all three kinds that is built against version 0.1.0 of the contract. It marks what passes through it.
 //!
-//! It does not change as long as stages of that version are to run.
+//! Never change it: tests read stored entries through it.
 
 #![cfg(target_family = "wasm")]
 #![allow(unreachable_pub, reason = "what wit-bindgen generates is public")]
@@ -9,21 +8,7 @@
 mod bindings {
     #![allow(missing_docs, clippy::pedantic, reason = "generated")]
 
-    wit_bindgen::generate!({
-        path: "../../../wit/previous/0.1.0",
-        inline: "
-            package test:old;
-
-            world all-stages {
-                include bellwether:core/identity-stage@0.1.0;
-                include bellwether:core/serializer-stage@0.1.0;
-                include bellwether:core/compressor-stage@0.1.0;
-            }
-        ",
-        world: "test:old/all-stages",
-        generate_all,
-        pub_export_macro: true,
-    });
+    wit_bindgen::generate!({ path: "stages.wit", pub_export_macro: true });
 }
 
 use bindings::exports::bellwether::core::{compressor, identity, serializer};

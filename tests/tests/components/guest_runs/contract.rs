@@ -1,4 +1,4 @@
-//! Version 1.0 of the contract, as a guest without an SDK sees it.
+//! The contract, as a guest without an SDK sees it.
 
 use bellwether::config::Config;
 use bellwether::lock::{BoxFuture, Guard, LockClass, Request};
@@ -85,6 +85,21 @@ async fn contract_lookup_is_ended_by_a_fill_or_a_failure() {
 }
 
 #[tokio::test]
+async fn contract_commit_makes_each_change() {
+    assert_works("revisions", "").await;
+}
+
+#[tokio::test]
+async fn contract_apply_performs_each_operation() {
+    assert_works("operations", "").await;
+}
+
+#[tokio::test]
+async fn contract_take_and_limit_decide_by_the_rate() {
+    assert_works("rates", "").await;
+}
+
+#[tokio::test]
 async fn contract_error_says_whether_the_call_may_have_happened() {
     let server = Server::start().unwrap();
     let (_runtime, guest) = load_contract(&server.url(), "").await;
@@ -103,13 +118,22 @@ async fn contract_of_an_own_world_works_beside_that_of_the_sdk() {
 }
 
 #[tokio::test]
-async fn contract_serves_guests_of_1_1_and_1_2_and_withstands_a_hostile_one() {
-    let server = bellwether_tests::Server::start().unwrap();
-    let policy = crate::fixtures::granted().call_limits(bellwether::CallLimits::default().write_bytes(5_000));
-    for name in ["test-contract-1-1", "test-contract-1-2", "test-contract-hostile"] {
-        let runtime =
-            Runtime::builder().code_cache(code_cache()).store(server.url()).prefix(format!("{name}:")).build().await.unwrap();
-        let guest = unlisted(&runtime, policy.clone()).load(compiled(name)).await.unwrap();
-        assert_eq!(run(&guest, "").await.lines(), ["works"], "{name}");
-    }
+async fn contract_serves_a_guest_of_1_0_0() {
+    let (runtime, file) = (builder().build().await.unwrap(), compiled("test-contract-first"));
+    assert_eq!(bellwether::runtime::ComponentInfo::read(&file).unwrap().contracts(), ["bellwether:sync@1.0.0"]);
+    runtime.caches().cache("pages").open().unwrap().set("home", &1, None).await.unwrap();
+    let _guard = runtime.locks().lock("held").acquire().await.unwrap();
+    let guest = unlisted(&runtime, granted()).load(&file).await.unwrap();
+    assert_eq!(run(&guest, "").await.lines(), ["free true", "held false", "deleted 1"]);
+    let refused = run(&unlisted(&runtime, GuestPolicy::default()).load(&file).await.unwrap(), "").await;
+    assert!(refused.stdout.is_empty() && refused.stderr.contains("\"denied\""), "{refused:?}");
+}
+
+#[tokio::test]
+async fn contract_withstands_a_hostile_guest() {
+    let server = Server::start().unwrap();
+    let policy = granted().call_limits(CallLimits::default().write_bytes(5_000));
+    let runtime = builder().store(server.url()).build().await.unwrap();
+    let guest = unlisted(&runtime, policy).load(compiled("test-contract-hostile")).await.unwrap();
+    assert_eq!(run(&guest, "").await.lines(), ["works"]);
 }

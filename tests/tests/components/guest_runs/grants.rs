@@ -30,7 +30,6 @@ async fn grant_names_locks_and_caches_by_patterns() {
     assert!(run(&guest, "lock open job").await.lines()[0].starts_with("Err(Error::Denied("));
     assert_eq!(run(&guest, "cache open pages").await.lines(), ["Ok(())"]);
     assert!(run(&guest, "cache open pages2").await.lines()[0].starts_with("Err(Error::Denied("));
-    assert!(run(&guest, "previous open pages2").await.lines()[0].starts_with("Err(Error::Denied("));
 }
 
 #[tokio::test]

@@ -6,9 +6,6 @@ use bellwether_tests::Server;
 
 use super::*;
 
-/// The commands that report a failure: by `fail`, and by `computation-failed` of version 0.2.1.
-const REPORTERS: [&str; 2] = ["herd", "previous"];
-
 /// Returns a runtime with a memory store, and one with a Redis store.
 async fn both() -> (Server, [(Runtime, Guest); 2]) {
     let server = Server::start().unwrap();
@@ -90,9 +87,6 @@ async fn computation_failure_is_remembered_for_a_while() {
     for (runtime, guest) in &runtimes {
         assert_eq!(run(guest, "herd fail a").await.lines(), ["fail Ok(true)", "fail Ok(false)", "failed no luck"]);
         assert_eq!(run(guest, "herd look a 60000").await.lines(), ["failed no luck"]);
-        let ran = run(guest, "previous look a 60000").await;
-        assert!(ran.lines()[0].starts_with("Error::Unavailable("), "{ran:?}");
-        assert!(ran.lines()[0].contains("computing it failed recently: no luck"), "{ran:?}");
         let cache = runtime.caches().cache("a").open().unwrap();
         assert!(matches!(cache.lookup::<u8>("key", Duration::ZERO).await, Ok(Found::Failed(why)) if why == "no luck"));
     }
@@ -100,21 +94,16 @@ async fn computation_failure_is_remembered_for_a_while() {
 
 #[tokio::test]
 async fn computation_failure_is_handled_as_the_platform_configures() {
-    for reporter in REPORTERS {
-        let (_server, runtimes) = both().await;
-        for (runtime, guest) in &runtimes {
-            let ran = run(guest, &format!("{reporter} failed a 2000")).await;
-            assert_eq!(ran.lines(), ["failed Ok(None)", "fill Ok(true)", "failed Ok(None)", "get Ok(Some([1]))"]);
-            // A reported vacancy no longer counts, so the guest can get the next one.
-            let limits = CallLimits::default().resources(2);
-            assert_eq!(
-                run_under(runtime, &format!("{reporter} failed-often b 10"), within(limits)).await.lines(),
-                ["failed 10 times"]
-            );
-        }
-        let (_runtime, guest) = load(builder().cache_defaults(remembers_failures())).await;
-        assert_eq!(run(&guest, &format!("{reporter} failed a 2000")).await.lines(), ["failed Ok(None)", "kept 1024 of 2000"]);
+    let (_server, runtimes) = both().await;
+    for (runtime, guest) in &runtimes {
+        let ran = run(guest, "herd failed a 2000").await;
+        assert_eq!(ran.lines(), ["failed Ok(None)", "fill Ok(true)", "failed Ok(None)", "get Ok(Some([1]))"]);
+        // A reported vacancy no longer counts, so the guest can get the next one.
+        let limits = CallLimits::default().resources(2);
+        assert_eq!(run_under(runtime, "herd failed-often b 10", within(limits)).await.lines(), ["failed 10 times"]);
     }
+    let (_runtime, guest) = load(builder().cache_defaults(remembers_failures())).await;
+    assert_eq!(run(&guest, "herd failed a 2000").await.lines(), ["failed Ok(None)", "kept 1024 of 2000"]);
 }
 
 /// Returns settings that remember failures for an hour, and keep claims as long without a renewal.
@@ -125,19 +114,17 @@ fn remembers_failures() -> CacheSettings {
 
 #[tokio::test]
 async fn vacancy_is_abandoned_if_its_failure_cannot_be_stored() {
-    for reporter in REPORTERS {
-        let (runtime, _keeps_the_code) = load(builder().cache_defaults(remembers_failures())).await;
-        let limits = CallLimits::default().bytes(1_000);
-        let ran = run_under(&runtime, &format!("{reporter} failed a 2000"), within(limits)).await;
-        let refused = "failed Err(Error::Limit(\"bytes of arguments in flight: at most 1000 are allowed at once (`bytes`)\"))";
-        assert_eq!(ran.lines(), [refused, "fill Ok(true)", "failed Ok(None)", "get Ok(Some([1]))"]);
+    let (runtime, _keeps_the_code) = load(builder().cache_defaults(remembers_failures())).await;
+    let limits = CallLimits::default().bytes(1_000);
+    let ran = run_under(&runtime, "herd failed a 2000", within(limits)).await;
+    let refused = "failed Err(Error::Limit(\"bytes of arguments in flight: at most 1000 are allowed at once (`bytes`)\"))";
+    assert_eq!(ran.lines(), [refused, "fill Ok(true)", "failed Ok(None)", "get Ok(Some([1]))"]);
 
-        let server = Server::start().unwrap();
-        let (_runtime, guest) = load(builder().store(server.url()).cache_defaults(remembers_failures())).await;
-        for n in 0..10 {
-            let ran = run(&guest, &format!("{reporter} failed-cancelled {n}")).await;
-            assert!(["noted", "given up"].contains(&ran.lines()[0]), "{ran:?}");
-        }
+    let server = Server::start().unwrap();
+    let (_runtime, guest) = load(builder().store(server.url()).cache_defaults(remembers_failures())).await;
+    for n in 0..10 {
+        let ran = run(&guest, &format!("herd failed-cancelled {n}")).await;
+        assert!(["noted", "given up"].contains(&ran.lines()[0]), "{ran:?}");
     }
 }
 

@@ -131,9 +131,7 @@ async fn invalid_lock_options_are_rejected_with_a_remedy() {
         ("simple 18446744073709551615 renew unfair 200", "Err(Error::Invalid(\"the lease of"),
     ];
     for (options, answer) in cases {
-        for command in ["lock", "previous"] {
-            let ran = run(&guest, &format!("{command} options {options}")).await;
-            assert!(ran.lines()[0].starts_with(answer), "{command} {options}: {ran:?}");
-        }
+        let ran = run(&guest, &format!("lock options {options}")).await;
+        assert!(ran.lines()[0].starts_with(answer), "{options}: {ran:?}");
     }
 }

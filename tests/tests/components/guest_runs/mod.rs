@@ -14,7 +14,6 @@ mod limits;
 mod locks;
 mod redis;
 mod tags;
-mod versions;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;

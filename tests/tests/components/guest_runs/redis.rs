@@ -106,9 +106,4 @@ async fn batch_calls_refuse_what_no_quota_would_limit() {
         matches!(ran.lines()[..], [twice, "Ok(false)"] if twice.contains("Invalid(\"a vacancy is in the list twice")),
         "{ran:?}"
     );
-    server.pause().unwrap();
-    let ran = run(&guest, "batch queue").await;
-    server.resume().unwrap();
-    let is_refused = |second: &str| second.contains("Invalid(\"another call waits");
-    assert!(matches!(ran.lines()[..], ["empty Ok(0)", second, "cancelled Ok(0)"] if is_refused(second)), "{ran:?}");
 }

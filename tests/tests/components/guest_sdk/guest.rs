@@ -154,14 +154,6 @@ async fn options_that_are_not_set_can_be_left_to_the_platform() {
     assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
 }
 
-#[tokio::test]
-async fn sdk_works_beside_bindings_of_an_earlier_version() {
-    let runtime = builder().build().await.unwrap();
-    let guest = unlisted(&runtime, granted()).load(component("test-mixed").unwrap()).await.unwrap();
-    let ran = run(&guest, [""; 0], GuestRun::default()).await;
-    assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
-}
-
 #[test]
 fn error_is_printed_with_its_cause_and_fails_the_program() {
     let ran = try_out("failing");

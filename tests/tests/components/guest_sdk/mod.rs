@@ -10,7 +10,6 @@ mod plain;
 
 use bellwether::runtime::{Capture, Output};
 use bellwether::{CallLimits, Guest, GuestPolicy, GuestRun, Runtime, RuntimeBuilder};
-use bellwether_tests::component;
 
 use crate::compiled::{code_cache, compiled};
 use crate::fixtures::{granted, unlisted, within};
