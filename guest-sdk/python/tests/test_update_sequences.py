@@ -158,7 +158,10 @@ def test_update_equals_get_and_set(kind, form, recwarn):
                 for record in (raw["one"], *raw["rows"], raw["named"]["a"], raw["pair"][1]):
                     assert record.get("unknown", 0) == record["count"] // 1000, (seed, day)
     is_changed = kind is Derived and form not in ("exact", "plain")
-    assert ["comes back changed" in str(warning.message) for warning in recwarn] == [True] * is_changed
+    # The merged entry does not read back as the result, which is then written whole.
+    has_lost = kind is Defaults and form == "exact"
+    expected = ["comes back changed"] * is_changed + ["has lost stored data"] * has_lost
+    assert len(recwarn) == len(expected) and all(what in str(warning.message) for what, warning in zip(expected, recwarn))
 
 
 def test_former_field_is_folded_once():

@@ -283,7 +283,7 @@ def test_unknown_fields_stay_while_the_result_fits_the_old_member_of_a_union():
 
 
 def test_update_that_changes_the_form_writes_the_whole_result():
-    """The undeclared key `age` needs the exact form. The update does not warn if the entry had the exact form."""
+    """The undeclared key `age` needs the exact form."""
 
     class Person(TypedDict):
         name: str
@@ -301,16 +301,15 @@ def test_exact_form_keeps_public_attributes_that_are_not_fields(cache):
     assert cache.get("bo", type=User).city == "Rome"
 
 
-def test_merged_result_that_reads_back_differently_is_written_whole():
-    """The update does not warn if the entry had the exact form."""
-
+@pytest.mark.parametrize("stored", [ANN, ANN | {"wait": timedelta(1)}], ids=["plain", "exact"])
+def test_merged_result_that_reads_back_differently_is_written_whole(stored):
     @dataclass
     class Resident:
         city: str
         visits: int
 
-    with pytest.warns(RuntimeWarning):
-        assert "city" not in updated(ANN, lambda old: replace(old, visits=1), Resident | User)  # would read back as a Resident
+    with pytest.warns(RuntimeWarning, match="has lost stored data.*`city`"):
+        assert "city" not in updated(stored, lambda old: replace(old, visits=1), Resident | User)  # would read back as a Resident
 
 
 def test_value_that_is_nested_over_100_deep_is_written_whole():

@@ -59,7 +59,7 @@ class Attempt:
             problem = f"returned a {type(self.result).__name__} that would come back with other classes: name all its classes in `type=`"
         except EncodeError as error:
             problem = f"returned what cannot be stored: {error}"
-        # Released programs store such values as `set` does, and name the type where they read them.
+        # A reader that names the type can still restore such a value, as after a `set`.
         if (data := self._first_form(self._is_harmless)) is not None:
             return data, True
         raise EncodeError(f"the function of `update` {problem}")

@@ -86,8 +86,7 @@ class StoredForm:
 
     def lost_in(self, data: bytes) -> list[Path]:
         """The stored data that the reader has not seen, and that the new entry lacks although the function may not have removed it."""
-        # An exact entry is also written whole when its dictionaries become objects, and released programs expect no warning of that.
-        if self._read is None or self._kept in (None, data) or self._start == EXACT:
+        if self._read is None or self._kept in (None, data):
             return self._lost
         return list(unseen(self._stored, self._read))
 

@@ -230,7 +230,7 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     try:
         read = decode(exact, wanted)
     except DecodeError as error:
-        # Released programs get a model that cannot be stored, with a warning.
+        # A model often comes from a library, whose caller names no type. It is returned with a warning instead.
         if isinstance(error.__cause__, UnnamedClass) and plain is not None and not models:
             raise InvalidError(f"the computed value cannot be stored: {error.__cause__}") from None
         raise
@@ -273,7 +273,7 @@ def may_store_default(kind: Any, name: str) -> bool:
 def encode_simplified(value: object, wanted: Any) -> tuple[bytes, Any] | None:
     """`encode_computed` without the exact form. Nothing if a dataclass or an enum would become something else, which no caller expects.
 
-    An enum that is also a number or a text does become its value: the two are equal, and released programs rely on its being cached.
+    An enum that is also a number or a text does become its value: the two are equal, so the caller notices little.
     """
     given, restored = Counter[type](), Counter[type]()
     try:
