@@ -1,11 +1,9 @@
-import shutil
 import socket
 import ssl
 import subprocess
 import threading
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import hypothesis
 import pytest
@@ -14,9 +12,7 @@ from mirror import Mirror
 from bellwether_guest import Cache, testing
 from bellwether_guest._memory import caches, checks
 
-LAST_RELEASE = "5d042e56"
-
-pytest.register_assert_rewrite("cases", "update_cases")
+pytest.register_assert_rewrite("cases", "stored_forms", "update_cases")
 
 # The same examples in each run, and no time limit on a busy machine.
 hypothesis.settings.register_profile("seeded", derandomize=True, database=None, deadline=None, suppress_health_check=list(hypothesis.HealthCheck))
@@ -35,18 +31,6 @@ def plain_cache(request, monkeypatch):
         return Cache("plain", serializer="json")
     monkeypatch.setattr(caches.Cache, "check_value", lambda _, data: checks.check_json(data))
     return Cache("plain")
-
-
-@pytest.fixture(scope="session")
-def comparison(tmp_path_factory):
-    """A copy of `comparison/`, with the last release from the repository's history as the package `released_guest`."""
-    tests, folder = Path(__file__).parent, tmp_path_factory.mktemp("comparison")
-    if subprocess.run(["git", "cat-file", "-e", LAST_RELEASE], cwd=tests, check=False).returncode != 0:
-        pytest.skip(f"this checkout lacks the commit {LAST_RELEASE}: run `git fetch --unshallow`")
-    shutil.copytree(tests / "comparison", folder, dirs_exist_ok=True)
-    command = ["git", "archive", "--prefix=released_guest/", f"{LAST_RELEASE}:guest-sdk/python/src/bellwether_guest"]
-    subprocess.run(["tar", "-xf", "-"], input=subprocess.check_output(command, cwd=tests.parents[2]), cwd=folder, check=True)
-    return folder
 
 
 class Echo(BaseHTTPRequestHandler):

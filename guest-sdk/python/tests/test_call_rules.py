@@ -135,7 +135,6 @@ def test_peek_and_a_cost_of_zero_take_nothing():
     logins = RateLimiter("logins", Rate(1, 60))
     assert [logins.peek("ann").remaining, logins.take("ann").remaining] == [1, 0]
     assert logins.take("ann", cost=0).allowed
-    assert "full_after" not in repr(logins.peek("ann"))
 
 
 def test_exception_of_a_block_has_priority_over_a_lost_lock():

@@ -1,28 +1,46 @@
-"""The codec beside that of the last release, and on large values. `test_host.py` runs the same comparisons in a component."""
+"""The codec beside cbor2, and on large values. `test_host.py` runs the same cases in a component."""
 
+import enum
 import gc
-import os
 import subprocess
 import sys
 import time
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from datetime import date
+from pathlib import Path
 from typing import Any
 
+import cbor2
 import pytest
+from codec_cases import CODEC_CASES
+from generated import LEAVES, Payment, Refund, nested
+from hypothesis import given, settings
 
+from bellwether_guest import EncodeError
 from bellwether_guest._attempt import Attempt
 from bellwether_guest._values import encode, encode_exact
 
-# With their numbers of seeds.
-COMPARISONS = {"values": 400, "damage": 400, "updates": 400, "corners": 1}
-
 
 @pytest.mark.parametrize("setup", ["pass", "sys.modules['_cbor2'] = None"], ids=["compiled cbor2", "cbor2 of a component"])
-@pytest.mark.parametrize(("name", "seeds"), COMPARISONS.items())
-def test_codec_agrees_with_the_last_release(comparison, name, seeds, setup):
-    command = [sys.executable, "-c", f"import sys; {setup}; import app; app.main()", name, str(seeds)]
-    subprocess.run(command, cwd=comparison, env={**os.environ, "PYTHONHASHSEED": "0"}, check=True)
+@pytest.mark.parametrize("name", CODEC_CASES)
+def test_case(name, setup):
+    command = [sys.executable, "-B", "-c", f"import sys; {setup}; import codec_cases; codec_cases.{name}(None)"]
+    subprocess.run(command, cwd=Path(__file__).with_name("guest"), check=True)
+
+
+@settings(max_examples=400)
+@given(nested(LEAVES, Payment, Refund))
+def test_plain_form_has_the_bytes_of_cbor2(value):
+    def simplify(encoder, other):
+        encoder.encode(other.value if isinstance(other, enum.Enum) else {field.name: getattr(other, field.name) for field in fields(other)})
+
+    try:
+        expected = cbor2.dumps(value, default=simplify)
+    except (TypeError, cbor2.CBOREncodeError):
+        with pytest.raises(EncodeError):
+            encode(value)
+    else:
+        assert encode(value) == expected
 
 
 @dataclass

@@ -17,15 +17,13 @@ from urllib.parse import quote
 import library
 import pytest
 from cases import CASES
-from test_codec import COMPARISONS
-from update_cases import CASES_OF_1_2, UPDATE_CASES
+from codec_cases import CODEC_CASES
+from update_cases import UPDATE_CASES
 
 BELLWETHER = os.environ.get("BELLWETHER", "")
 GUEST = Path(__file__).with_name("guest")
 SDK = Path(__file__).parents[1]
 ROOT = SDK.parents[1]
-# The versions that a world can include, and their files.
-CONTRACTS = {"1.3.0": "wit/sync"} | {version: f"wit/previous/{version}/sync" for version in ("1.1.0", "1.0.0", "0.2.1")}
 
 pytestmark = pytest.mark.skipif(not BELLWETHER, reason="set BELLWETHER to the path of the program")
 
@@ -84,15 +82,13 @@ def redis(tmp_path_factory):
         primary.stop()
 
 
-def create_project(folder, contract):
+def create_project(folder):
     def read(world):
-        return re.sub(r"sync/imports@[\d.]+", f"sync/imports@{contract}", world.read_text()).replace("{{wasi}}", "0.2.0")
+        return world.read_text().replace("{{wasi}}", "0.2.0")
 
     shutil.copytree(GUEST, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.wit", "__pycache__"))
-    shutil.copytree(ROOT / CONTRACTS[contract], folder / "wit/deps/sync")
-    world = read(GUEST / "world.wit")
-    # The worlds of released programs have neither settings nor outgoing requests.
-    (folder / "wit/world.wit").write_text(world if contract != "0.2.1" else re.sub(r" *import wasi:.*\n", "", world))
+    shutil.copytree(ROOT / "wit/sync", folder / "wit/deps/sync")
+    (folder / "wit/world.wit").write_text(read(GUEST / "world.wit"))
     for template in ("config.wit", "http.wit"):
         (folder / "wit" / template).write_text(read(ROOT / "cli/templates/wit/http" / template))
     # Its packages of WASI become a part of this one.
@@ -108,7 +104,7 @@ def build(folder, *options):
 @pytest.fixture(scope="module")
 def new_component(tmp_path_factory):
     folder = tmp_path_factory.mktemp("new")
-    create_project(folder, "1.3.0")
+    create_project(folder)
     files = {
         ".env": "",
         ".gitignore": "*.css\n*.csv\n",
@@ -125,38 +121,19 @@ def new_component(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def released_component(tmp_path_factory):
-    """Built as the projects of released programs are: by componentize-py alone."""
-    folder = tmp_path_factory.mktemp("released")
-    create_project(folder, "0.2.1")
+def bare_component(tmp_path_factory):
+    """Built by componentize-py alone, for a world with neither settings nor outgoing requests."""
+    folder = tmp_path_factory.mktemp("bare")
+    create_project(folder)
+    world = folder / "wit/world.wit"
+    world.write_text(re.sub(r" *import wasi:.*\n", "", world.read_text()))
     tool = Path(sys.executable).with_name("componentize-py")
     command = [tool, "--wit-path", "wit", "--world", "tests", "componentize", "-p", ".", "app", "--output", "tests.wasm"]
     subprocess.run(command, cwd=folder, env={**os.environ, "VIRTUAL_ENV": sys.prefix}, check=True)
     return folder / "tests.wasm"
 
 
-@pytest.fixture(scope="module")
-def component_of_1_1(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("earlier")
-    create_project(folder, "1.1.0")
-    built = build(folder)
-    assert built.returncode == 0, built.stderr
-    return folder / "tests.wasm"
-
-
-@pytest.fixture(scope="module")
-def comparing_component(comparison, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("comparing")
-    create_project(folder, "1.3.0")
-    shutil.copytree(comparison, folder, dirs_exist_ok=True)
-    world = folder / "wit/world.wit"
-    world.write_text(re.sub(r".*wasi:http.*\n", "", world.read_text()))
-    built = build(folder)
-    assert built.returncode == 0, built.stderr
-    return folder / "tests.wasm"
-
-
-@pytest.fixture(params=["new_component", "released_component"])
+@pytest.fixture(params=["new_component", "bare_component"])
 def component(request):
     return request.getfixturevalue(request.param)
 
@@ -197,11 +174,6 @@ def test_cache_inherits_the_other_options(new_component, redis, tmp_path):
     assert status == 0, errors
 
 
-def test_world_of_0_2_inherits_all_options_or_none(released_component, redis):
-    status, errors = run(released_component, redis, "world_of_0_2_inherits_all_options_or_none")
-    assert status == 0, errors
-
-
 @pytest.mark.parametrize("case", [*UPDATE_CASES, "damaged_entry_is_not_updated"])
 def test_update_case(new_component, redis, case):
     status, errors = run(new_component, redis, case)
@@ -221,12 +193,10 @@ def test_stored_values_are_read_and_written(new_component, redis):
     assert guest.returncode == 0, errors
 
 
-@pytest.mark.parametrize(("name", "seeds"), COMPARISONS.items())
-def test_codec_agrees_with_the_last_release(comparing_component, redis, name, seeds):
-    # Fewer seeds, because a component is slower and has a time limit.
-    guest = start(comparing_component, redis, name, str(min(seeds, 150)))
-    _, errors = guest.communicate()
-    assert guest.returncode == 0, errors
+@pytest.mark.parametrize("case", CODEC_CASES)
+def test_codec_case(new_component, redis, case):
+    status, errors = run(new_component, redis, case)
+    assert status == 0, errors
 
 
 def test_updates_of_several_processes_all_count(new_component, redis):
@@ -235,25 +205,6 @@ def test_updates_of_several_processes_all_count(new_component, redis):
     for guest in guests:
         print(file=guest.stdin, flush=True)
     assert sorted(int(count) for guest in guests for count in guest.communicate()[0].split()) == list(range(1, 301))
-
-
-@pytest.mark.parametrize("case", [*sorted(UPDATE_CASES.keys() - CASES_OF_1_2.keys()), "world_of_1_1_refuses_only_the_calls_of_1_2"])
-def test_case_in_a_world_of_1_1(component_of_1_1, redis, case):
-    status, errors = run(component_of_1_1, redis, case)
-    assert status == 0, errors
-
-
-def test_world_of_0_2_refuses_only_the_calls_of_1_1(released_component, redis):
-    status, errors = run(released_component, redis, "earlier_world_refuses_only_the_calls_of_1_1")
-    assert status == 0, errors
-
-
-def test_world_of_1_0_refuses_only_the_calls_of_1_1(redis, tmp_path):
-    create_project(tmp_path, "1.0.0")
-    built = build(tmp_path)
-    assert built.returncode == 0, built.stderr
-    status, errors = run(tmp_path / "tests.wasm", redis, "earlier_world_refuses_only_the_calls_of_1_1")
-    assert status == 0, errors
 
 
 def test_setting_comes_from_the_environment(component, redis):
@@ -495,7 +446,7 @@ def test_reference_lists_the_tested_differences_from_cpython():
 @pytest.fixture(scope="module")
 def warmed_component(tmp_path_factory):
     folder = tmp_path_factory.mktemp("warmed")
-    create_project(folder, "1.3.0")
+    create_project(folder)
     shutil.copy(GUEST.with_name("warmed") / "app.py", folder)
     world = folder / "wit/world.wit"
     world.write_text(re.sub(r".*wasi:cli.*\n", "", world.read_text()))

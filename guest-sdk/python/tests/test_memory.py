@@ -10,7 +10,7 @@ import refusals
 from cases import CASES, cache, door
 from update_cases import UPDATE_CASES
 
-from bellwether_guest import Cache, Decision, Guard, Herd, InvalidError, NotHeldError, Rate, RateLimiter, UnavailableError, lock, testing
+from bellwether_guest import Cache, Decision, Herd, InvalidError, NotHeldError, Rate, RateLimiter, UnavailableError, lock, testing
 
 
 @pytest.mark.filterwarnings("ignore:.*the expiry is less than 1 ms")
@@ -117,21 +117,11 @@ def test_update_that_always_conflicts_ends():
     assert not caught.value.may_have_happened and cache.get("a") == 1
 
 
-def test_update_has_not_happened_if_the_reply_to_its_guard_is_lost(monkeypatch):
-    def lost(_):
-        raise UnavailableError("no reply")
-
-    monkeypatch.setattr(Guard, "remaining", lost)
-    with lock("door") as guard, pytest.raises(UnavailableError) as caught:
-        cache.update("a", str, guard=guard)
-    assert not caught.value.may_have_happened and not cache.exists("a")
-
-
 def test_limiter_rounds_waits_up_without_drift():
     limiter = RateLimiter("api", Rate(3, period=1))
     assert limiter.take("a", 3)
     for wait in [0.334, 0.333, 0.333] * 100:
-        assert limiter.take("a") == Decision(False, 0, wait)
+        assert astuple(limiter.take("a"))[:3] == (False, 0, wait)
         testing.advance(wait)
         assert limiter.take("a")
     testing.advance(60)
@@ -143,10 +133,10 @@ def test_limiter_without_a_rate_has_that_of_the_platform():
     assert [RateLimiter("api").take("a").retry_after for _ in range(2)] == [0, 60]
 
 
-def test_decision_is_compared_and_unpacked_without_its_time_until_full():
+def test_decision_has_its_time_until_full_as_a_field():
     decision = RateLimiter("api", Rate(3, period=1)).take("a")
-    assert (decision.full_after, replace(decision, remaining=0).full_after, Decision(True, 2, 0).full_after) == (0.334, 0.334, None)
-    assert {decision} == {Decision(True, 2, 0)} == {Decision(**asdict(decision))} and astuple(decision) == (True, 2, 0)
+    assert asdict(decision) == {"allowed": True, "remaining": 2, "retry_after": 0, "full_after": 0.334}
+    assert decision == Decision(True, 2, 0, 0.334) != replace(decision, full_after=0)
 
 
 def test_operations_do_not_read_the_value(monkeypatch):

@@ -55,7 +55,7 @@ def test_computed_model_stores_its_tag_and_no_other_default(wanted):
 
 
 def test_entry_without_a_tag_is_computed_again_only_if_it_fits_several_members():
-    # The bytes of 0.1.3 for a computed `Declined(order=7)`.
+    # A stored `Declined(order=7)` without its tag, as `stored.txt` has one.
     cache._handle.set([("a", bytes.fromhex("a1656f7264657207"))], _host.cache.SetOptions(content=None, expire=None, tags=[], extension=None))
     assert cache.get_or_compute("a", never, type=Pending | Declined) == Declined(order=7)
     assert cache.get("a", type=Paid | Pending | Declined) == Paid(order=7)

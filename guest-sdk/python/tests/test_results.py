@@ -171,7 +171,7 @@ def test_value_with_its_type_has_the_form_that_other_languages_read(wanted, valu
 def test_exact_form_has_its_version_and_is_unreadable_for_others():
     stored = bytes.fromhex("d81b8566707974686f6e01e0d81d00d81b836e6275696c74696e732e7475706c65016161")
     assert (encode_computed((1, "a"), Any)[0], decode(stored)) == (stored, (1, "a"))
-    # Releases without this form give all bytes to cbor2, and compute a value that it refuses.
+    # A reader that gives all bytes to cbor2 has to fail, or it would return the tags.
     with pytest.raises(cbor2.CBORDecodeError):
         cbor2.loads(stored)
     with pytest.raises(DecodeError, match="classes of Python"):

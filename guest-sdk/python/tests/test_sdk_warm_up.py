@@ -27,10 +27,10 @@ def body_in_a_component(function):
     return call + ("if isinstance(result, Err): raise result\nreturn result.value" if has_result else "return result")
 
 
-def write_working_bindings(project, contract, imports):
+def write_working_bindings(project, imports):
     """Outside a build, componentize-py writes only stubs."""
-    shutil.copytree(ROOT / ("wit/sync" if contract == "1.3.0" else f"wit/previous/{contract}/sync"), project / "wit/deps/sync")
-    lines = "".join(f"import bellwether:sync/{name}@{contract};" for name in imports.split())
+    shutil.copytree(ROOT / "wit/sync", project / "wit/deps/sync")
+    lines = "".join(f"import bellwether:sync/{name}@1.3.0;" for name in imports.split())
     (project / "wit/world.wit").write_text(f"package a:b; world guest {{ {lines} export run: func(); }}")
     write_bindings(project, "guest", project / "bindings", adds_http=False)
     for file in project.glob("bindings/wit_world/imports/*.py"):
@@ -45,20 +45,17 @@ def write_working_bindings(project, contract, imports):
 # The comments of a WIT become docstrings of the bindings, with their backslashes.
 @pytest.mark.filterwarnings("ignore:.*invalid escape sequence")
 @pytest.mark.parametrize(
-    ("contract", "imports", "steps"),
+    ("imports", "steps"),
     [
-        ("1.3.0", "cache lock", ALL),
-        ("1.3.0", "lock", {"values", "exports", "locks"}),
-        ("1.3.0", "", {"values", "exports"}),
-        # From 1.3.0 on, `cache` brings `lock` with it.
-        ("1.2.0", "cache", ALL - {"locks", "guarded_updates"}),
-        ("1.1.0", "cache lock", ALL),
-        ("1.0.0", "cache lock", ALL - {"counters", "rate_limits", "updates", "guarded_updates"}),
-        ("0.2.1", "cache lock", {"values", "exports", "locks"}),
+        ("cache lock", ALL),
+        # `cache` brings `lock` with it.
+        ("cache", ALL),
+        ("lock", {"values", "exports", "locks"}),
+        ("", {"values", "exports"}),
     ],
 )
-def test_sdk_warm_up_does_what_the_world_allows_and_leaves_nothing(tmp_path, contract, imports, steps):
-    command = [sys.executable, "-B", Path(__file__).with_name("as_in_a_build.py"), write_working_bindings(tmp_path, contract, imports)]
+def test_sdk_warm_up_does_what_the_world_allows_and_leaves_nothing(tmp_path, imports, steps):
+    command = [sys.executable, "-B", Path(__file__).with_name("as_in_a_build.py"), write_working_bindings(tmp_path, imports)]
     ended = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stderr) == (0, "")
     report = json.loads(ended.stdout)

@@ -308,7 +308,7 @@ class Cache:
         With `guard`, a holder that has lost its lock gets `NotHeldError`. The entry keeps its expiry and tags, unless the call has its own.
         `expire` can be a function of the new value, which returns `None` to keep the expiry.
         """
-        update = self._update("update", key, None if callable(expire) else expire, tags, content)
+        update = self._update(key, None if callable(expire) else expire, tags, content)
         update.expiry_of = expire if callable(expire) else None
         return cast(R, update.run(function, default, type, guard, allow_none=allow_none, replace=replace))
 
@@ -317,15 +317,15 @@ class Cache:
 
         Raises `InvalidError` if the value or the sum is no signed integer of 64 bits.
         """
-        return self._update("increment", key, expire, tags, content).increment(integer(by, "increment", -(2**63), 2**63 - 1))
+        return self._update(key, expire, tags, content).increment(integer(by, "increment", -(2**63), 2**63 - 1))
 
     def touch(self, key: str, *, expire: Duration | None = None, content: object = MISSING) -> bool:
         """Restarts the expiry of an entry, with `expire` or else the cache's own. Returns false if there is no entry."""
-        return self._update("touch", key, expire, (), content).touch()
+        return self._update(key, expire, (), content).touch()
 
     def set_if_absent(self, key: str, value: object, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> bool:
         """Stores a value unless the entry exists. Returns whether the value was stored."""
-        return self._write([value], lambda encoded: self._update("set_if_absent", key, expire, tags, content).set_if_absent(*encoded))
+        return self._write([value], lambda encoded: self._update(key, expire, tags, content).set_if_absent(*encoded))
 
     def exists(self, key: str, *, content: object = MISSING) -> bool:
         """Whether the entry exists."""
@@ -372,8 +372,7 @@ class Cache:
     def _delete(self, keys: list[str], content: bytes | None) -> int:
         return int(call(self._handle.delete, keys, _entry_options(content)))
 
-    def _update(self, function: str, key: str, expire: Duration | None, tags: Iterable[str], content: object) -> Update:
-        _host.require_contract("1.1.0", function)
+    def _update(self, key: str, expire: Duration | None, tags: Iterable[str], content: object) -> Update:
         options = _host.cache.CommitOptions(expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
         return Update(self._handle, self.name, text(key, "key"), _entry_options(encode_content(content)), options, self._plain)
 

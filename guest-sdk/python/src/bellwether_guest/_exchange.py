@@ -234,8 +234,8 @@ class _Answer:
         return self._outcome
 
     def wants_body(self) -> bool:
-        """A server that has accepted the request can still be reading. The worlds of earlier projects lack `ready`."""
-        if self._outcome is None and not (hasattr(self._arrival, "ready") and self._arrival.ready()):
+        """A server that has accepted the request can still be reading."""
+        if self._outcome is None and not self._arrival.ready():
             return True
         return not isinstance(outcome := self.wait(), Failure) and outcome.status() < 300
 

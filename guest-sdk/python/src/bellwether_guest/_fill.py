@@ -63,7 +63,7 @@ def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, op
         except (EncodeError, DecodeError) as why:
             warnings.warn(f'a computed value of the cache "{cache}" is not stored: {why}', RuntimeWarning)
     _send([computed for computed in batch if computed.vacancy is not None], options)
-    # The host does not know what a serializer of the platform's own can store, and 0.2.1 tells nothing of any.
+    # The host does not know what a serializer of the platform's own can store.
     _send([computed for computed in batch if is_refusal(computed.error) and is_exact(computed.data) and computed.simplify()], options)
     return [_result(cache, computed) for computed in batch]
 

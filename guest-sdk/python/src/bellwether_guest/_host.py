@@ -1,4 +1,4 @@
-"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.3.0`. An earlier world lacks some functions."""
+"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.3.0`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from . import _records, _v0
+from . import _contract, _records
 from ._arguments import FOREVER
 from ._bindings import IN_COMPONENT, Absent, Err, find
 from ._errors import CorruptError, DeniedError, Error, InvalidError, LimitError, NotHeldError, StageError, UnavailableError
@@ -27,11 +27,15 @@ def _interfaces() -> tuple[Any, Any, Any]:
         from ._memory import caches, locks
 
         return _stand_ins(caches, locks)
-    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.3.0;` to it"
-    types = find(package, "types", "ErrorKind.INVALID", remedy)
-    if isinstance(types, Absent) and _v0.IS_IMPORTED:
-        return _stand_ins(_v0, _v0)
-    return types, find(package, "cache", "Cache.value_form", remedy), find(package, "lock", "Lock.available", remedy)
+    # componentize-py alone does not run the build's check of the WIT. The first item is in each contract, and the second not in an earlier one.
+    for interface, common, needed in (("cache", "Vacancy.fill", "Revision.require_held"), ("lock", "Lock.adopt", "Lock.available")):
+        if isinstance(_find(interface, needed), Absent) and not isinstance(_find(interface, common), Absent):
+            raise InvalidError(f"the SDK needs contract {_contract.VERSION}, and the component's world has an earlier one: {_contract.UPGRADE}")
+    return _find("types", "ErrorKind.INVALID"), _find("cache", "Revision.require_held"), _find("lock", "Lock.available")
+
+
+def _find(interface: str, item: str) -> Any:
+    return find("bellwether:sync", interface, item, f"add {_contract.INCLUDE} to it")
 
 
 def _stand_ins(caches: Any, locks: Any) -> tuple[Any, Any, Any]:
@@ -42,23 +46,6 @@ def _stand_ins(caches: Any, locks: Any) -> tuple[Any, Any, Any]:
 
 
 types, cache, lock = _interfaces()
-
-
-# For each minor version, a function that it has added.
-_ADDITIONS = {"1.1.0": "revise", "1.2.0": "apply"}
-
-
-def has_contract(version: str) -> bool:
-    return hasattr(cache.Cache, _ADDITIONS[version])
-
-
-def require_contract(version: str, function: str) -> None:
-    """Call it before using a type of that version, which the bindings of an earlier world lack."""
-    if not has_contract(version):
-        raise InvalidError(
-            f"`{function}` needs contract {version}, and the component's world has an earlier one: run `bellwether wit DIR` with a new folder, "
-            "replace wit/deps/sync with DIR/sync, and change the world's line to `include bellwether:sync/imports@1.3.0;`"
-        )
 
 
 def call(function: Callable[..., Any], *arguments: object) -> Any:

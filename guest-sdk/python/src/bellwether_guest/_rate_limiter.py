@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import InitVar, dataclass
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass
 
 from . import _host
 from ._arguments import Duration, integer, millis, text
@@ -32,15 +31,8 @@ class Decision:
     """The whole units that the key has after the call."""
     retry_after: float
     """The seconds until the key has the units for this cost, rounded up to a millisecond. 0 if the call is allowed."""
-    if TYPE_CHECKING:
-        full_after: float | None = None
-        """The seconds after the call until the key has its full capacity, rounded up. `None` in a world of contract 1.1.0."""
-    else:
-        # No field, because released programs compare decisions, and unpack `astuple` of one into three names.
-        full_after: InitVar[float | None] = None
-
-        def __post_init__(self, full_after: float | None) -> None:
-            object.__setattr__(self, "full_after", full_after)
+    full_after: float
+    """The seconds after the call until the key has its full capacity, rounded up to a millisecond."""
 
     def __bool__(self) -> bool:
         return self.allowed
@@ -62,32 +54,21 @@ class RateLimiter:
 
     def take(self, key: str, cost: int = 1) -> Decision:
         """Takes `cost` units if the key has them. A refusal takes nothing, and a cost above the capacity raises `InvalidError`."""
-        _host.require_contract("1.1.0", "RateLimiter.take")
-        cost = integer(cost, "cost", 0, _MAX_UNITS)
-        if _host.has_contract("1.2.0"):
-            return self._limit(key, _host.cache.LimitAction_Take(cost))
-        return _decision(_host.call(self._cache._handle.take, text(key, "key"), cost, self._options()), None)
+        return self._limit(key, _host.cache.LimitAction_Take(integer(cost, "cost", 0, _MAX_UNITS)))
 
     def peek(self, key: str, cost: int = 1) -> Decision:
         """Decides as `take` would, and takes nothing. `remaining` and `full_after` describe the key as it is."""
-        _host.require_contract("1.2.0", "RateLimiter.peek")
         return self._limit(key, _host.cache.LimitAction_Peek(integer(cost, "cost", 0, _MAX_UNITS)))
 
     def reset(self, key: str) -> None:
         """Gives the key its full capacity."""
-        _host.require_contract("1.2.0", "RateLimiter.reset")
         self._limit(key, _host.cache.LimitAction_Reset())
 
     def _limit(self, key: str, action: object) -> Decision:
-        outcome = _host.call(self._cache._handle.limit, text(key, "key"), action, self._options())
-        return _decision(outcome.decision, outcome.full_after / 1000)
-
-    def _options(self) -> Any:
-        return _host.cache.TakeOptions(rate=None if self._rate is None else _host.cache.Rate(*self._rate), extension=None)
-
-
-def _decision(record: Any, full_after: float | None) -> Decision:
-    return Decision(record.allowed, record.remaining, record.retry_after / 1000, full_after)
+        options = _host.cache.TakeOptions(rate=None if self._rate is None else _host.cache.Rate(*self._rate), extension=None)
+        outcome = _host.call(self._cache._handle.limit, text(key, "key"), action, options)
+        decision = outcome.decision
+        return Decision(decision.allowed, decision.remaining, decision.retry_after / 1000, outcome.full_after / 1000)
 
 
 def rate_numbers(rate: Rate) -> tuple[int, int, int]:

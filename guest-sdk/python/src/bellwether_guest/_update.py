@@ -76,22 +76,13 @@ class Update:
         return attempt.result
 
     def increment(self, by: int) -> int:
-        if _host.has_contract("1.2.0"):
-            return int(self._apply(_host.cache.Operation_Increment(by)).value)
-        _, outcome = self._commit(lambda _: _host.cache.Change_Increment(by))
-        return int(outcome.value)
+        return int(self._apply(_host.cache.Operation_Increment(by)).value)
 
     def touch(self) -> bool:
-        if _host.has_contract("1.2.0"):
-            return isinstance(self._apply(_host.cache.Operation_Touch()), _host.cache.Applied_Done)
-        existed, _ = self._commit(lambda _: _host.cache.Change_Touch())
-        return existed
+        return isinstance(self._apply(_host.cache.Operation_Touch()), _host.cache.Applied_Done)
 
     def set_if_absent(self, value: bytes) -> bool:
-        if _host.has_contract("1.2.0"):
-            return isinstance(self._apply(_host.cache.Operation_SetIfAbsent(value)), _host.cache.Applied_Done)
-        existed, _ = self._commit(lambda stored: _host.cache.Change_Set(value) if stored is None else _host.cache.Change_Keep())
-        return not existed
+        return isinstance(self._apply(_host.cache.Operation_SetIfAbsent(value)), _host.cache.Applied_Done)
 
     def _change(self, attempt: Attempt, allow_none: bool, may_be_exact: bool) -> Any:
         if attempt.result is KEEP:
@@ -121,18 +112,18 @@ class Update:
         options = _host.cache.SetOptions(self.entry_options.content, self.commit_options.expire, self.commit_options.tags, extension=None)
         return call(self.handle.apply, self.key, operation, options)
 
-    def _commit(self, decide: Callable[[bytes | None], Any], guard: Guard | MultiGuard | None = None) -> tuple[bool, Any]:
-        """Returns whether the entry existed before the change, and the outcome. The host has the pauses and the deadline."""
+    def _commit(self, decide: Callable[[bytes | None], Any], guard: Guard | MultiGuard | None) -> None:
+        """The host has the pauses and the deadline."""
         stored, revision = call(self.handle.revise, self.key, self.entry_options)
         try:
             while True:
                 # Before the options are read, because it can change them.
                 change = decide(stored)
                 if guard is not None:
-                    _require_held(revision, guard)
+                    revision.require_held(guard._open())
                 outcome = call(revision.commit, change, self.commit_options)
                 if not isinstance(outcome, _host.cache.CommitOutcome_Conflict):
-                    return stored is not None, outcome
+                    return
                 stored = outcome.value
         finally:
             # Other callers of this process wait for their turn on the key.
@@ -156,16 +147,3 @@ def _check_result(result: object, allow_none: bool) -> None:
         # Python would also warn that nobody has awaited it.
         result.close()
         raise InvalidError("the function of `update` is asynchronous: give an ordinary function")
-
-
-def _require_held(revision: Any, guard: Guard | MultiGuard) -> None:
-    """Has the commit check the lock. In a world before 1.3.0, that takes a request of its own."""
-    try:
-        if hasattr(revision, "require_held"):
-            revision.require_held(guard._open())
-        else:
-            guard.remaining()
-    except Error as error:
-        # The caller takes the flag for that of the write, which was not sent.
-        error.may_have_happened = False
-        raise

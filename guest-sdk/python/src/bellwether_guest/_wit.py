@@ -12,6 +12,7 @@ from unittest.mock import patch
 
 import componentize_py  # type: ignore[import-untyped]
 
+from . import _contract
 from ._report import with_own_paths
 
 # The version of the packages in `_http.wit`.
@@ -52,6 +53,8 @@ def write_bindings(project: Path, world: str, folder: Path, *, adds_http: bool) 
     """Writes the module `wit_world` into `folder`. With `adds_http`, the world gets outgoing requests if it has none."""
     tool = Tool(project, project / "wit", ["--world", world])
     text = _declarations(sorted(tool.wit.rglob("*.wit")))
+    if outdated := _contract.outdated_version(text):
+        sys.exit(f"the SDK needs contract {_contract.VERSION}, and wit/ has contract {outdated}: {_contract.UPGRADE}")
     packages = dict.fromkeys(re.findall(r"\bpackage\s+([\w:-]+)(@[\w.+-]+)?\s*[;{]", text.replace("%", "")))
     own = next((version for name, version in packages if name == "wasi:http" and version.startswith("@0.2.")), None)
     version = own or f"@{_VERSION}"
@@ -77,6 +80,14 @@ def write_bindings(project: Path, world: str, folder: Path, *, adds_http: bool) 
         tool.options += [f"--import-interface-name={name}/{kept}{number}={kept}" for name, number in others for kept in _ADDED if kept in modules]
         tool.write_bindings(folder)
     return tool
+
+
+def check_requests(folder: Path) -> None:
+    """A copy of WASI can have only some functions. Without `ready`, an upload could not notice an early response."""
+    modules = {file.stem: file.read_text("utf-8") for file in folder.glob("wit_world/imports/*.py")}
+    polls = [text for name, text in modules.items() if "poll" in name]
+    if any("outgoing_handler" in name for name in modules) and not any("def ready(" in text for text in polls):
+        sys.exit("wit/ lacks a function of wasi:io that outgoing requests need: add `ready: func() -> bool;` to the resource `pollable`")
 
 
 def _declarations(files: list[Path]) -> str:

@@ -26,7 +26,7 @@ from ._packages import Package, Site
 from ._project import project_files
 from ._report import PACKAGES, PROJECT
 from ._snapshot.files import Packed, pack
-from ._wit import Tool, write_bindings
+from ._wit import Tool, check_requests, write_bindings
 
 __all__: list[str] = []
 
@@ -177,7 +177,7 @@ def _main() -> None:
     parser.add_argument("--output", required=True, type=Path, help="the file to write; it stays as it is if the build fails")
     parser.add_argument("--data", nargs="*", action="extend", help="what to pack beside modules, as patterns of .gitignore; by default all files")
     parser.add_argument("--http-on-demand", action="store_true", help="add wasi:http to the world if a module of the project imports a client")
-    # Not part of the former option: a plugin that sends through sockets has to keep loading in a host without wasi:http.
+    # An option of its own: a plugin that sends through sockets has to keep loading in a host without wasi:http.
     parser.add_argument("--http-for-packages", action="store_true", help="also add it if a package of the project needs urllib3 or httpx")
     parser.add_argument(
         "--warm-up",
@@ -200,6 +200,7 @@ def _main() -> None:
     adds_http = sends and not re.search(r"(identity|serializer|compressor)-stage", options.world)
     # For editors and type checkers. The component gets its own copy.
     tool = write_bindings(Path(), options.world, _BUILD / "bindings", adds_http=adds_http)
+    check_requests(_BUILD / "bindings")
     files, extensions = _pack(project, site, packages), Extensions(site)
     extensions.provide_for(required_imports(Path()))
     unfinished = _BUILD / f"{os.getpid()}.wasm"

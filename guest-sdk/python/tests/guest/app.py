@@ -14,10 +14,11 @@ import shop
 import stored_forms
 import vectors
 from cases import CASES, broken, cache, fails, never, stale
-from update_cases import UPDATE_CASES, limiter
+from codec_cases import CODEC_CASES
+from update_cases import UPDATE_CASES
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
-from bellwether_guest import Cache, CorruptError, InvalidError, UnavailableError, exports, http, lock, setting, wsgi
+from bellwether_guest import Cache, CorruptError, UnavailableError, exports, http, lock, setting, wsgi
 
 os.environ.setdefault("CURRENCY", "EUR")
 os.environ.setdefault("REGION", "north")
@@ -83,26 +84,6 @@ def damaged_entry_is_not_updated(_):
     ask("damage")
     fails(CorruptError, cache.update, "a", never)
     fails(CorruptError, cache.get, "a")
-
-
-def earlier_world_refuses_only_the_calls_of_1_1(_):
-    with lock("door"):
-        assert cache.get_or_compute("a", lambda: 1) == 1
-    for function, *arguments in ((cache.update, never), (cache.increment,), (cache.touch,), (cache.set_if_absent, 2), (limiter.take,)):
-        assert "imports@1.3.0" in fails(InvalidError, function, "a", *arguments)
-    assert cache.get("a") == 1
-
-
-def world_of_0_2_inherits_all_options_or_none(_):
-    for options in ({"serializer": "json"}, {"expire": 1}, {"herd": None}):
-        assert "`inherit` needs" in fails(InvalidError, Cache("a", inherit=True, **options).get, "a")
-    assert Cache("a", inherit=True).get("a") is Cache("a", inherit=True, expire=1, herd=None).get("a") is None
-
-
-def world_of_1_1_refuses_only_the_calls_of_1_2(_):
-    assert limiter.take("a").full_after is None
-    for function in (limiter.peek, limiter.reset):
-        assert "imports@1.3.0" in fails(InvalidError, function, "a")
 
 
 def racing_updates(_):
@@ -174,7 +155,7 @@ def uncaught_error(_):
 
 
 def main():
-    (globals() | CASES | UPDATE_CASES)[sys.argv[1]](World())
+    (globals() | CASES | UPDATE_CASES | CODEC_CASES)[sys.argv[1]](World())
 
 
 requests = 0

@@ -1,4 +1,4 @@
-"""The cases that need contract 1.1 or 1.2: updates and rate limits. They run in memory and on a host, as those of `cases` do."""
+"""The cases of updates and rate limits. They run in memory and on a host, as those of `cases` do."""
 
 import math
 import time
@@ -31,7 +31,6 @@ from bellwether_guest import (
 )
 
 UPDATE_CASES = {}
-CASES_OF_1_2 = {}
 
 limiter = RateLimiter("cases", Rate(3, period=3600))
 
@@ -39,11 +38,6 @@ limiter = RateLimiter("cases", Rate(3, period=3600))
 def case(function):
     UPDATE_CASES[function.__name__] = function
     return function
-
-
-def case_of_1_2(function):
-    CASES_OF_1_2[function.__name__] = function
-    return case(function)
 
 
 @case
@@ -240,7 +234,7 @@ def counter_is_an_integer_of_64_bits(_):
 
 @case
 def limiter_admits_its_capacity_and_says_how_long_to_wait(world):
-    assert [limiter.take("a", cost) for cost in (0, 2)] == [Decision(True, 3, 0), Decision(True, 1, 0)]
+    assert [limiter.take("a", cost) for cost in (0, 2)] == [Decision(True, 3, 0, 0), Decision(True, 1, 0, 2400)]
     refusal = limiter.take("a", 2)
     assert (refusal.allowed, refusal.remaining) == (False, 1) and 1190 < refusal.retry_after <= 1200
     assert limiter.take("a") and not limiter.take("a") and limiter.take("b") and not cache.exists("a")
@@ -257,11 +251,11 @@ def limiter_admits_its_capacity_and_says_how_long_to_wait(world):
         fails(InvalidError, lambda rate=rate: RateLimiter("cases", rate).take("a"))
 
 
-@case_of_1_2
+@case
 def limiter_peeks_without_taking_and_resets_one_key(_):
-    assert (limiter.peek("a", 3), limiter.peek("a").full_after) == (Decision(True, 3, 0), 0)
+    assert limiter.peek("a", 3) == limiter.peek("a") == Decision(True, 3, 0, 0)
     for decision in (limiter.take("a", 2), limiter.peek("a"), limiter.peek("a")):
-        assert decision == Decision(True, 1, 0) and 2390 < decision.full_after <= 2400
+        assert decision == Decision(True, 1, 0, decision.full_after) and 2390 < decision.full_after <= 2400
     refusal = limiter.peek("a", 2)
     assert (refusal.allowed, refusal.remaining) == (False, 1) and 1190 < refusal.retry_after <= 1200 and 2390 < refusal.full_after <= 2400
     assert limiter.take("b", 3) and limiter.take("b", 0) and limiter.peek("b", 0)

@@ -13,6 +13,7 @@ from .._errors import Error, InvalidError, LimitError
 from .._values import decode_plain, encode
 from . import Address, Claim, Entry, Resource, rates, store, unavailable
 from .checks import MAX_VALUE, check_bytes, check_cbor, check_count, check_json, check_key, check_name, check_size, check_tags, check_time
+from .locks import Guard
 
 MAX_BATCH = 10_000
 
@@ -266,12 +267,18 @@ class Revision(Resource):
     address: Address
     entry: Entry | None = None
     conflicts: int = 0
+    guard: Guard | None = None
 
     def read(self) -> bytes | None:
         self.entry = store.entries.get(self.address)
         return None if self.entry is None else self.entry.value
 
+    def require_held(self, guard: Guard) -> None:
+        self.guard = guard
+
     def commit(self, change: object, options: wit.CommitOptions) -> object:
+        if self.guard is not None:
+            self.guard.remaining()
         self.cache.check_expiry(options.expire)
         check_tags(options.tags)
         if isinstance(change, wit.Change_Keep):

@@ -30,6 +30,6 @@ def warm_up_sdk() -> list[str]:
 def _works(step: Step) -> bool:
     try:
         step()
-    except Exception:  # noqa: BLE001 - a world can lack any interface or function, and a component works without a warm-up too
+    except Exception:  # noqa: BLE001 - a world can lack any interface, and a component works without a warm-up too
         return False
     return True

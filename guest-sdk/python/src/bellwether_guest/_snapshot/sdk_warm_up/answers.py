@@ -69,8 +69,6 @@ class _Host:
         return self._entries.get(key), _resource(self.wit.Revision, key)
 
     def commit(self, revision: Any, change: Any, _options: object) -> object:
-        if isinstance(change, self.wit.Change_Increment):
-            return self.wit.CommitOutcome_Sum(1)
         self._entries[revision.handle] = change.value
         return self.wit.CommitOutcome_Done()
 
@@ -84,7 +82,6 @@ _ANSWERS: dict[str, Callable[..., object]] = {
     "Cache.delete": lambda *_: 1,
     "Cache.revise": _Host.revise,
     "Cache.apply": lambda host, *_: host.wit.Applied_Sum(1),
-    "Cache.take": lambda host, *_: host.wit.Decision(True, 1, 0),
     "Cache.limit": lambda host, *_: host.wit.LimitOutcome(host.wit.Decision(True, 1, 0), 1),
     "Vacancy.fill": _Host.fill,
     "Revision.commit": _Host.commit,
