@@ -20,13 +20,6 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
 
-/// Makes that the default of the process. Released programs rely on it for their own clients.
-#[cfg(feature = "oci")]
-pub(crate) fn install_provider() {
-    // This fails if there is a default already.
-    let _ = Arc::unwrap_or_clone(provider()).install_default();
-}
-
 /// The servers that a client accepts. The default accepts none.
 #[derive(Debug)]
 pub struct Trust {

@@ -43,7 +43,6 @@ pub(super) struct Transport {
 impl Transport {
     /// This blocks the thread, because it reads the system's certificates.
     pub(super) fn new(registry: Registry, end: Instant) -> Result<Self, RegistryFault> {
-        tls::install_provider();
         let failed = |why: String| faults::failed(why, "check the system's certificates, or SSL_CERT_FILE");
         let trust = match Trust::of_system() {
             Err(why) if !registry.is_plain() => return Err(failed(format!("it {why}"))),
