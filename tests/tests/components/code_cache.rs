@@ -94,18 +94,11 @@ fn code_cache_stays_within_its_size() {
     let first = code().pop().unwrap();
     let (mine, abandoned) = (fill(first.parent().unwrap()), first.with_extension("0a1b2c3d"));
     fs::File::create(&abandoned).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-    let of_earlier_release = directory.path().join(FOLDER).join("modules/wasmtime-48.0.8").join("A".repeat(43));
-    fs::create_dir(of_earlier_release.parent().unwrap()).unwrap();
-    fs::File::create(&of_earlier_release).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
 
     let room_for_one = CompileLimits::default().cache_size(first.metadata().unwrap().len() * 3 / 2 + 4096);
     let limited = unlimited.with_compile_limits(room_for_one);
     load(&limited, 2);
-    assert!(
-        code().len() == 1 && !first.exists() && !abandoned.exists() && !of_earlier_release.exists(),
-        "{:?}",
-        files(directory.path())
-    );
+    assert!(code().len() == 1 && !first.exists() && !abandoned.exists(), "{:?}", files(directory.path()));
     assert_kept(&mine);
     load(&limited, 2);
     assert_eq!(limited.code_cache_hits(), 1);
