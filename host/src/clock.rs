@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::clock::*;
 use crate::error::Invalid;
 
 /// The longest lease, expiry or pause: 100 years. Redis counts in signed 64-bit milliseconds since 1970.

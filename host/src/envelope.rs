@@ -90,8 +90,6 @@ mod layout;
 mod stamp;
 mod tags;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::envelope::*;
 pub(crate) use cipher::Cipher;
 pub use cipher::{KeyId, key_id};
 pub use digests::{Digest, Digests, digests};

@@ -18,8 +18,6 @@ mod registry;
 mod stage;
 mod tenant;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::error::*;
 pub use corrupt::Corrupt;
 #[cfg(feature = "component")]
 pub use digest::WrongDigest;

@@ -57,7 +57,6 @@ pub mod cache;
 pub mod cbor;
 #[doc(hidden)]
 pub mod clock;
-mod compat;
 #[cfg(feature = "component")]
 mod component_info;
 #[cfg(feature = "component")]
@@ -101,8 +100,6 @@ mod util;
 pub use wasmtime;
 
 pub use cache::{Cache, Caches};
-#[doc(hidden)]
-pub use compat::renamed::root::*;
 pub use error::Error;
 #[doc(hidden)]
 pub use files::{limited_read, own_files, text};

@@ -24,8 +24,6 @@ mod lock_type;
 mod rate_keys;
 mod tags;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::names::*;
 pub use escape::{escape, escape_char, escape_last, escape_last_char, unescape};
 pub use holder::{Holder, MAX_HOLDER};
 pub use key_prefixes::KeyPrefixes;

@@ -108,6 +108,10 @@ impl Guest {
         &self.tenant
     }
 
+    pub(super) fn policy(&self) -> Arc<GuestPolicy> {
+        self.tenant.current_policy()
+    }
+
     pub(super) fn handler(&self) -> &Arc<HttpGuest> {
         &self.handler
     }

@@ -29,7 +29,7 @@ fn new_copies_only_what_builds() {
     for unused in ["host/wasi", "host/src/oci", "host/src/store/redis", "host/src/cbor/tests", "host/src/telemetry/test_log.rs"] {
         assert!(!copy.join(unused).exists(), "{unused}");
     }
-    assert!(!copy.join("host/src/cache/inventory").exists() && !copy.join("host/src/compat").exists());
+    assert!(!copy.join("host/src/cache/inventory").exists());
     assert!(copy.join("guest-sdk/src/bindings/guest.rs").exists());
     assert!(!fs::read_to_string(copy.join("host/src/names.rs")).unwrap().contains("#[test]"));
     // A quarter of it is generated bindings.

@@ -15,8 +15,6 @@ use crate::stage::StageChoice;
 pub struct CacheBuilder {
     caches: Caches,
     name: String,
-    /// What a deprecated call has asked for. `settings` override it, but its needs for herd protection or the envelope still count.
-    pub(crate) former: Option<Box<CacheSettings>>,
     settings: CacheSettings,
 }
 
@@ -31,7 +29,7 @@ impl Caches {
     /// # }
     /// ```
     pub fn cache(&self, name: &str) -> CacheBuilder {
-        CacheBuilder { caches: self.clone(), name: name.to_owned(), former: None, settings: CacheSettings::default() }
+        CacheBuilder { caches: self.clone(), name: name.to_owned(), settings: CacheSettings::default() }
     }
 }
 
@@ -42,7 +40,7 @@ impl CacheBuilder {
     /// [`Error::Invalid`] for an invalid name or setting, and for pins or a layout. [`Error::Limit`] for a name that is too long.
     /// [`Error::Denied`] for a setting that the platform pins to another value.
     pub fn open(self) -> Result<Cache, Error> {
-        let Self { caches, name, former, settings } = self;
+        let Self { caches, name, settings } = self;
         if settings.pins.is_some() || settings.layout.is_some() {
             let why = "have pins or a layout, which hold for every caller: give them to `Caches::with_settings`".to_owned();
             return Err(Invalid::Config { what: format!("the settings with which the cache {name:?} is opened"), why }.into());
@@ -50,10 +48,7 @@ impl CacheBuilder {
         if settings.rate.is_some() {
             return Err(Invalid::Rate { why: "has no use for an opened cache: give it to `Caches::rate_limiter`" }.into());
         }
-        match former.as_deref() {
-            None => caches.open_with(&name, &settings, None),
-            Some(former) => caches.open_with(&name, &settings.or(former.clone()), Some(former)),
-        }
+        caches.open_with(&name, &settings)
     }
 
     /// Adds settings that are a value.

@@ -134,11 +134,9 @@ pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
 pub use rate_limiter::RateLimiter;
 pub use read::lookup::Found;
 pub use settings::{CacheSettings, Pinned};
-pub(crate) use settings::{Defaults, FormerView, UPDATE_TIMEOUT};
+pub(crate) use settings::{Defaults, UPDATE_TIMEOUT};
 pub use update::{AsChange, Change, Replace};
 
-#[doc(hidden)]
-pub use crate::compat::renamed::cache::*;
 pub use crate::envelope::KeyId;
 #[doc(inline)]
 pub use crate::glob::Glob;
@@ -328,13 +326,13 @@ impl Caches {
         (*choice != StageChoice::None && (is_own || policy.pins(Pinned::Compressor) || is_custom)).then(|| choice.clone())
     }
 
-    /// `own` are the settings of the caller. For `former`, see [`CacheBuilder::former`].
-    pub(crate) fn open_with(&self, name: &str, own: &CacheSettings, former: Option<&CacheSettings>) -> Result<Cache, Error> {
+    /// `own` are the settings of the caller.
+    pub(crate) fn open_with(&self, name: &str, own: &CacheSettings) -> Result<Cache, Error> {
         let policy = self.policy_of(name);
         let own_prefix = entry_prefix(&self.prefix, name)?;
         let layout = policy.named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
-        let mut settings = policy.resolve(own, former)?;
+        let mut settings = policy.resolve(own)?;
         let serializer = policy.rewritten_to(StageKind::Serializer, &settings);
         settings.reads_serializers.extend(serializer.filter(|stage| self.stages.serializer(stage).is_ok()));
         let compressor = policy.rewritten_to(StageKind::Compressor, &settings);

@@ -57,8 +57,8 @@ impl Caches {
 }
 
 impl<'a> Policy<'a> {
-    /// Checks the caller's `own` settings, and completes them. For `former`, see [`super::CacheBuilder::former`].
-    pub(super) fn resolve(self, own: &'a CacheSettings, former: Option<&CacheSettings>) -> Result<ResolvedSettings<'a>, Error> {
+    /// Checks the caller's `own` settings, and completes them.
+    pub(super) fn resolve(self, own: &'a CacheSettings) -> Result<ResolvedSettings<'a>, Error> {
         let herd = self.choose(Pinned::Herd, self.enveloped(|it| it.herd).flatten(), own.herd, |herd| match herd {
             None => "none".to_owned(),
             Some(herd) => format!("{:?} and {:?}", herd.herd_timeout, herd.extend_timeout),
@@ -78,7 +78,7 @@ impl<'a> Policy<'a> {
             return Err(Invalid::NeedsEnvelope { what: "herd" }.into());
         }
         let near = self.choose(Pinned::Near, self.get(|it| it.near).unwrap_or(false), own.near, ToString::to_string)?;
-        let rules = self.freshness_rules(own, former, herd, bare)?;
+        let rules = self.freshness_rules(own, herd, bare)?;
         let default = to_millis(expire)?;
         let max = shorter(self.get(|it| it.max_expire).flatten(), own.max_expire.flatten());
         let max = max.map(|time| Millis::new("max-expire", time)).transpose()?;
@@ -217,13 +217,7 @@ impl<'a> Policy<'a> {
     }
 
     /// A cache inherits only what works with its herd protection and its envelope. A request for anything else is an error.
-    fn freshness_rules(
-        self,
-        own: &'a CacheSettings,
-        former: Option<&CacheSettings>,
-        herd: Option<Herd>,
-        bare: bool,
-    ) -> Result<FreshnessRules, Invalid> {
+    fn freshness_rules(self, own: &'a CacheSettings, herd: Option<Herd>, bare: bool) -> Result<FreshnessRules, Invalid> {
         let check = |refresh_ahead: Option<u16>, stale_if_error: Option<Duration>, failures: Option<Duration>| {
             let refresh_ahead = refresh_ahead.filter(|percent| *percent > 0);
             let needs_herd = refresh_ahead.and(Some("refresh-ahead")).or(stale_if_error.and(Some("stale-if-error")));
@@ -240,9 +234,7 @@ impl<'a> Policy<'a> {
         if bare && !own.has_pinnable() {
             check(refresh_ahead, stale_if_error, failures)?;
         }
-        for request in former.into_iter().chain([own]) {
-            check(request.refresh_ahead, request.stale_if_error.flatten(), request.failures.flatten())?;
-        }
+        check(own.refresh_ahead, own.stale_if_error.flatten(), own.failures.flatten())?;
         FreshnessRules::new(
             herd,
             self.complete(own, |it| it.jitter).unwrap_or(0),

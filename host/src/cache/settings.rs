@@ -1,8 +1,7 @@
 //! The settings of a cache, and the three places where they can be given.
 
-use std::any::Any;
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 #[cfg(doc)]
@@ -108,23 +107,6 @@ pub(crate) struct Defaults {
     pub(crate) near_limits: NearLimits,
     /// The caches that [metrics] name.
     pub(crate) in_metrics: Vec<String>,
-    pub(crate) former_view: FormerView,
-}
-
-/// Owns what the deprecated `Caches::policy` returns a reference to. No cache depends on it.
-#[derive(Debug, Default)]
-pub(crate) struct FormerView {
-    /// Only `compat` knows its type.
-    pub(crate) policy: OnceLock<Box<dyn Any + Send + Sync>>,
-    /// Whether `Caches::with_policy` got a tuning, which is then returned even if it turns nothing on.
-    pub(crate) has_tuning: bool,
-}
-
-/// Defaults are cloned to be changed, so the clone has to convert them again.
-impl Clone for FormerView {
-    fn clone(&self) -> Self {
-        Self { policy: OnceLock::new(), has_tuning: self.has_tuning }
-    }
 }
 
 impl CacheSettings {
@@ -443,11 +425,7 @@ impl Caches {
             let why = "have a layout, which belongs to one cache: give it to that cache by its name".to_owned();
             return Err(Invalid::Config { what: "the settings of all caches".to_owned(), why }.into());
         }
-        Ok(self.change_defaults(|all| Defaults {
-            settings: settings.or(all.settings),
-            former_view: FormerView::default(),
-            ..all
-        }))
+        Ok(self.change_defaults(|all| Defaults { settings: settings.or(all.settings), ..all }))
     }
 
     /// The same caches, of which the one with this name has these settings wherever it is opened. Settings that are left out stay as
@@ -460,7 +438,10 @@ impl Caches {
         if let Some(layout) = &settings.layout {
             self.check_apart(name, layout)?;
         }
-        Ok(self.change_settings(name, |earlier| settings.or(earlier)))
+        let mut caches = self.clone();
+        let earlier = Arc::make_mut(&mut caches.settings).entry(name.to_owned()).or_default();
+        *earlier = settings.or(std::mem::take(earlier));
+        Ok(caches)
     }
 
     /// The same caches with other limits for their [copies in this process](CacheSettings::near). They begin without copies.
@@ -476,15 +457,8 @@ impl Caches {
         Self { metrics: metrics::ByName::new(&in_metrics), ..self.change_defaults(|all| Defaults { in_metrics, ..all }) }
     }
 
-    pub(crate) fn change_defaults(&self, change: impl FnOnce(Defaults) -> Defaults) -> Self {
+    fn change_defaults(&self, change: impl FnOnce(Defaults) -> Defaults) -> Self {
         Self { defaults: Arc::new(change(Defaults::clone(&self.defaults))), ..self.clone() }
-    }
-
-    pub(crate) fn change_settings(&self, name: &str, change: impl FnOnce(CacheSettings) -> CacheSettings) -> Self {
-        let mut caches = self.clone();
-        let settings = Arc::make_mut(&mut caches.settings).entry(name.to_owned()).or_default();
-        *settings = change(std::mem::take(settings));
-        caches
     }
 
     /// Finds caches whose own settings cannot be used. What is wrong with the settings of all caches is not reported here.

@@ -76,7 +76,6 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     runtime.configured_caches =
         with_encryption(settings_of_all(&cache)?, cache.encryption.as_ref(), resolve).map_err(|why| why.within("cache"))?;
     let guest_policy = default_policy(&guest, resolve)?;
-    runtime.former_rights.set_policy(guest_policy.clone());
     let configured = ConfiguredStore::of(&store, resolve).map_err(|why| why.within("store"))?;
     let lock_store = lock_store.map(|store| ConfiguredStore::of_locks(&store, resolve).map_err(|why| why.within("lock_store")));
     let lock_store = lock_store.transpose()?.map(Box::new);

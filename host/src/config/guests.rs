@@ -67,15 +67,9 @@ impl ConfiguredGuest {
     /// Reads the file of [`ConfiguredGuest::source`] on this thread.
     ///
     /// # Errors
-    /// [`Invalid::Component`] for a file that cannot be read or has another digest.
+    /// [`Invalid::Component`] for a file that cannot be read, and [`Invalid::WrongDigest`] for one with another digest.
     pub fn read(&self) -> Result<Wasm, Error> {
-        self.source().read(u64::MAX).map(Wasm::from).map_err(|why| match why {
-            // Programs expect this variant here.
-            Error::Invalid(Invalid::WrongDigest(wrong)) => {
-                Error::from(Invalid::Component { why: wrong.why(), name: wrong.name }).of_tenant(&self.name)
-            }
-            why => why,
-        })
+        self.source().read(u64::MAX).map(Wasm::from)
     }
 
     /// Adds the tenant with its name and its policy. Load [`ConfiguredGuest::source`] with it.

@@ -127,7 +127,7 @@ fn open_or_reuse(ctx: &mut BellwetherCtx, name: &str, options: Options) -> Resul
         cache.forget_claims();
         return Ok(Arc::clone(cache));
     }
-    let cache = Arc::new(ctx.caches.open_with(name, &options.into_settings(), None)?);
+    let cache = Arc::new(ctx.caches.open_with(name, &options.into_settings())?);
     if is_default && ctx.opened_caches.len() < KEPT {
         ctx.opened_caches.push(Arc::clone(&cache));
     }

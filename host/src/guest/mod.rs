@@ -55,8 +55,6 @@ mod rights;
 mod view;
 
 pub use crate::account::Caller;
-#[doc(hidden)]
-pub use crate::compat::renamed::guest::*;
 pub use grant::{Directory, Grant, Names};
 pub use limits::CallLimits;
 pub(crate) use rights::PolicySource;

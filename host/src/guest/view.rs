@@ -104,14 +104,9 @@ impl BellwetherCtx {
 
     /// [`BellwetherCtx::with_limits`] without a clone of the caches.
     pub(crate) fn taking_caches(locks: Locks, caches: Caches, grant: Grant, limits: &CallLimits) -> Self {
-        Self::with_own_caches(locks, caches.for_guest(limits.memory).with_write_quota(limits.write_bytes), grant, limits)
-    }
-
-    /// The same for caches that have their limits already.
-    pub(crate) fn with_own_caches(locks: Locks, caches: Caches, grant: Grant, limits: &CallLimits) -> Self {
         Self {
             locks,
-            caches,
+            caches: caches.for_guest(limits.memory).with_write_quota(limits.write_bytes),
             opened_caches: Vec::new(),
             rights: Rights::Fixed(grant),
             quota: Quota::new(limits),
@@ -134,10 +129,6 @@ impl BellwetherCtx {
         self.caller.as_ref()
     }
 
-    pub(crate) fn limit_writes(self, bytes: Option<u64>) -> Self {
-        Self { caches: self.caches.with_write_quota(bytes), opened_caches: Vec::new(), ..self }
-    }
-
     /// Charges the work and the arguments of the guest's calls to a tenant.
     pub(crate) fn account(mut self, account: &Arc<Account>) -> Self {
         self.quota.account = account.is_metered().then(|| Arc::clone(account));
@@ -158,12 +149,5 @@ impl BellwetherCtx {
 
     pub(super) fn observe_error(&self, error: &Error) {
         self.observer.iter().for_each(|observer| observer.error(error));
-    }
-
-    pub(crate) fn with_rules(self, change: impl FnOnce(&mut LockRules)) -> Self {
-        let mut rules = self.lock_use.rules();
-        change(&mut rules);
-        self.lock_use.set_rules(rules);
-        self
     }
 }

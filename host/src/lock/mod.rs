@@ -87,8 +87,6 @@ mod time_limit;
 mod wait_queue;
 mod wait_reason;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::lock::*;
 pub use class::{BoxFuture, Hold, LockClass, MAX_NOTE, Request};
 pub use guard::{Guard, LockHolder};
 pub use handle::LockHandle;

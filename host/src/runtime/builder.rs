@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
 
-use super::former_rights::FormerRights;
 use super::load::code::Code;
 use super::load::loader::{Loader, OwnTurns};
 use super::load::pooled_code::PoolSizes;
@@ -51,7 +50,6 @@ pub struct RuntimeBuilder {
     cache_settings: BTreeMap<String, CacheSettings>,
     near_limits: NearLimits,
     caches_in_metrics: Vec<String>,
-    pub(crate) former_rights: FormerRights,
     code_cache: CodeCache,
     compile_limits: CompileLimits,
     registries: Registries,
@@ -111,7 +109,6 @@ impl Default for RuntimeBuilder {
             cache_settings: BTreeMap::new(),
             near_limits: NearLimits::default(),
             caches_in_metrics: Vec::new(),
-            former_rights: FormerRights::default(),
             code_cache: CodeCache::default(),
             compile_limits: CompileLimits::default(),
             registries: Registries::default(),
@@ -207,13 +204,9 @@ impl RuntimeBuilder {
 
     /// Gives settings to the cache with this name, for all tenants: see [`Caches::with_settings`]. Locks are kept apart from the keys
     /// of its [layout](CacheSettings::layout).
-    pub fn cache_settings(self, name: impl Into<String>, settings: CacheSettings) -> Self {
-        self.change_cache_settings(name.into(), |earlier| settings.or(earlier))
-    }
-
-    pub(crate) fn change_cache_settings(mut self, name: String, change: impl FnOnce(CacheSettings) -> CacheSettings) -> Self {
-        let settings = self.cache_settings.entry(name).or_default();
-        *settings = change(std::mem::take(settings));
+    pub fn cache_settings(mut self, name: impl Into<String>, settings: CacheSettings) -> Self {
+        let earlier = self.cache_settings.entry(name.into()).or_default();
+        *earlier = settings.or(std::mem::take(earlier));
         self
     }
 
@@ -477,7 +470,6 @@ impl RuntimeBuilder {
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers, self.outgoing_http_layer)),
                 allows_sockets: self.allows_sockets,
-                former_rights: self.former_rights,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,
                 observers: std::sync::OnceLock::new(),

@@ -16,11 +16,9 @@ use super::instance::Sandbox;
 use super::instance::state::{GuestState, Host};
 use super::load::builds::{Builds, Exports};
 use super::load::check::Command;
-use super::load::source::Wasm;
 use super::load::unknown_imports::UnknownImports;
 use super::load::{accepted, check, linker};
 use super::loaded::Loaded;
-use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
 use super::{ComponentDigest, ComponentInfo, ComponentSource, Plugins, Tenant};
 use crate::engine::CompiledComponent;
@@ -85,10 +83,6 @@ impl Guest {
         Self { loaded, builds }
     }
 
-    pub(crate) fn load_on_this_thread(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
-        Builds::load_on_this_thread(tenant, None, wasm).map(Self::new)
-    }
-
     /// The digest of the build that new runs get.
     #[must_use]
     pub fn digest(&self) -> ComponentDigest {
@@ -105,24 +99,6 @@ impl Guest {
         self.builds.replace(&self.loaded, &GuestRun::default(), wasm.into()).await
     }
 
-    pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        self.builds.replace_on_this_thread(&self.loaded, wasm)
-    }
-
-    pub(crate) fn tenant(&self) -> &Tenant {
-        &self.loaded.tenant
-    }
-
-    /// Both share the code, also after a replacement.
-    pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
-        Self { loaded: self.loaded.in_tenant(tenant), builds: Arc::clone(&self.builds) }
-    }
-
-    /// The policy with which it was loaded. [`Tenant::current_policy`] has later changes.
-    pub fn policy(&self) -> &GuestPolicy {
-        &self.loaded.tenant.policy
-    }
-
     /// The name in errors: the path of its file, or the name that was given with its bytes.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -137,7 +113,7 @@ impl Guest {
     /// # Errors
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
-        let mut call = self.loaded.admit(&run, Origin::Call, Route::default()).await?;
+        let mut call = self.loaded.admit(Origin::Call, Route::default()).await?;
         let (build, mut sandbox) = self.builds.prepare(&self.loaded, &mut call, run, false).await?;
         let (loaded, outputs) = (self.loaded.clone(), sandbox.outputs.clone());
         let running = async move {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tracing::Span;
 
 use super::cpu::threads::Placement;
-use super::{GuestError, GuestRun, Tenant};
+use super::{GuestError, Tenant};
 use crate::account::Account;
 use crate::component_info::ComponentDigest;
 use crate::engine::CompiledComponent;
@@ -36,15 +36,6 @@ impl Loaded {
         Self { name: name.into(), kind, placement: Placement::of(&tenant.state.account, name), tenant }
     }
 
-    /// The same component in another tenant, or under another policy of the same one.
-    pub(super) fn in_tenant(&self, tenant: Tenant) -> Self {
-        if Arc::ptr_eq(&tenant.state, &self.tenant.state) {
-            Self { tenant, ..self.clone() }
-        } else {
-            Self::new(tenant, self.kind, &self.name)
-        }
-    }
-
     pub(super) fn account(&self) -> &Arc<Account> {
         &self.tenant.state.account
     }
@@ -62,7 +53,7 @@ impl Loaded {
     }
 
     /// The time limit that a call would get now.
-    pub(super) fn deadline(&self, run: &GuestRun) -> Option<Duration> {
-        run.former_limits_over(&self.tenant.current_policy()).deadline
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.tenant.call_limits().deadline
     }
 }

@@ -20,7 +20,6 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio_util::task::TaskTracker;
 
-use self::former_rights::FormerRights;
 use crate::cache::Caches;
 use crate::guest::observer::Observers;
 use crate::lock::Locks;
@@ -34,7 +33,6 @@ mod call;
 mod cpu;
 mod dynamic;
 mod error;
-pub(crate) mod former_rights;
 mod guest;
 #[cfg(feature = "http")]
 mod http;
@@ -66,9 +64,6 @@ pub use call::call_macro;
 pub use call::meter::{CallMeter, CallUsage};
 pub use dynamic::{AnyWorld, AnyWorldPre, DynamicCallError, PluginFunction, ValueLimit};
 pub use error::{GuestError, PlatformError};
-#[cfg(feature = "http")]
-#[allow(deprecated, reason = "released programs use this path")]
-pub use former_rights::HttpLimits;
 pub use guest::Guest;
 #[cfg(feature = "http")]
 #[doc(hidden)]
@@ -87,10 +82,6 @@ pub use run::{ExitStatus, GuestRun, Input};
 pub use stages::{PreparedStages, StageOptions};
 pub use tenant::{Shutdown, Tenant};
 pub use wasi::output::{Capture, Output, OutputLine};
-
-#[doc(hidden)]
-#[deprecated(since = "0.1.0", note = "use `CallLimits`")]
-pub type GuestLimits = former_rights::GuestLimits;
 
 /// A store, the locks and caches on it, and an engine for guests. Clones share all of it.
 #[derive(Clone)]
@@ -112,7 +103,6 @@ pub(crate) struct Inner {
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,
     allows_sockets: bool,
-    pub(crate) former_rights: FormerRights,
     tenants: tenant::Registry,
     /// Guests whose run was dropped while they were computing.
     ending_guests: TaskTracker,

@@ -42,8 +42,6 @@ use super::instance::withdrawal::IdleWatch;
 use super::load::builds::{Builds, Exports};
 use super::load::check;
 use super::load::code::Build;
-use super::load::linker::PlatformLinkers;
-use super::load::source::Wasm;
 use super::load::unknown_imports::UnknownImports;
 use super::loaded::Loaded;
 use super::run::GuestRun;
@@ -158,19 +156,6 @@ impl<W: PluginWorld> Plugin<W> {
         Self { pool: Pool::new(&loaded, &builds.replacements, 0), loaded, builds, settings: GuestRun::default() }
     }
 
-    pub(crate) fn load_on_this_thread(tenant: Tenant, imports: Option<PlatformLinkers>, wasm: &Wasm) -> Result<Self, Error> {
-        Builds::load_on_this_thread(tenant, imports, wasm).map(Self::new)
-    }
-
-    pub(crate) fn tenant(&self) -> &Tenant {
-        &self.loaded.tenant
-    }
-
-    /// Both share the code, also after a replacement.
-    pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
-        Self { loaded: self.loaded.in_tenant(tenant), ..self.clone() }.with_new_pool(self.pool.warm())
-    }
-
     /// The same plugin, of which this many instances are started in advance, so that a call does not wait for that. An instance still serves one
     /// call, unless the policy has [reuse](super::GuestPolicy::reuse). Worth it for plugins in languages that start slowly, such as Python.
     /// Outside of a tokio runtime, the first call starts them.
@@ -219,10 +204,6 @@ impl<W: PluginWorld> Plugin<W> {
         self.builds.replace(&self.loaded, &self.settings, wasm.into()).await
     }
 
-    pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        self.builds.replace_on_this_thread(&self.loaded, wasm)
-    }
-
     /// Calls a function of a new instance, or with [reuse](super::GuestPolicy::reuse) of one that has served earlier calls. `function` gets the
     /// instance and its store, whose data is a [`Host`]. [`call!`](crate::call) writes that closure for you.
     ///
@@ -236,7 +217,7 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::of_function::<F>()).await?;
+        let mut call = self.loaded.admit(Origin::Call, Route::of_function::<F>()).await?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let work = async move { start.await?.perform(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
         self.loaded.run(call, Box::pin(work)).await
@@ -251,7 +232,7 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::of_function::<F>()).await?;
+        let mut call = self.loaded.admit(Origin::Call, Route::of_function::<F>()).await?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let work =
             async move { start.await?.perform_concurrent(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
@@ -263,7 +244,7 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::default()).await?;
+        let mut call = self.loaded.admit(Origin::Call, Route::default()).await?;
         let start = self.starting(&mut call, true).await?;
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
@@ -271,7 +252,7 @@ impl<W: PluginWorld> Plugin<W> {
         let look = |live: &mut Live<W>| (GuestState::of(live.0.sandbox.store.data()).system_access.clone(), live.holds_locks());
         let (access, holds_locks) = live.with(look).unwrap_or_default();
         let watch = access.map(|access| IdleWatch::new(&self.loaded.tenant, access, &live));
-        Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live), holds_locks, watch })
+        Ok(PluginInstance { loaded: self.loaded.clone(), live: Some(live), holds_locks, watch })
     }
 
     /// Looks at the build that new calls get.
@@ -305,7 +286,7 @@ impl<W: PluginWorld> Plugin<W> {
     fn start_missing(&self) {
         for warm in self.pool.missing(&self.loaded) {
             let Ok(build) = self.builds.present(&self.loaded) else { return };
-            let Some(Ok(call)) = self.loaded.admit(&self.settings, Origin::WarmStart, Route::default()).now_or_never() else {
+            let Some(Ok(call)) = self.loaded.admit(Origin::WarmStart, Route::default()).now_or_never() else {
                 return;
             };
             let Some(capacity) = self.loaded.reserve_warm(&call, &build.code) else { return };
@@ -359,7 +340,6 @@ impl<W: PluginWorld> Clone for Plugin<W> {
 /// An instance of a plugin, for several calls. Dropping it releases the locks that it holds.
 pub struct PluginInstance<W> {
     loaded: Loaded,
-    settings: GuestRun,
     /// `None` after a call that did not return.
     live: Option<Arc<Held<Live<W>>>>,
     /// As its last call has left it. Asking the instance would cost each call a mutex.
@@ -413,7 +393,7 @@ impl<W: PluginWorld> PluginInstance<W> {
         F: Future<Output = Result<(Live<W>, R), GuestError>> + Send + 'static,
     {
         let origin = Origin::Instance { holds_locks: self.holds_locks && self.live.is_some() };
-        let call = self.loaded.admit(&self.settings, origin, Route::of_function::<F>()).await.inspect_err(|_| {
+        let call = self.loaded.admit(origin, Route::of_function::<F>()).await.inspect_err(|_| {
             // Other calls may wait for its locks.
             self.live.take_if(|held| held.with(Live::holds_locks).unwrap_or(false));
         })?;

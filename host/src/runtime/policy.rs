@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::allowed_host::AllowedHost;
-use super::former_rights::GuestLimits;
 use super::run::GuestRun;
 use crate::account::TenantQuotas;
 use crate::cache::encryption::Keyring;
@@ -55,25 +53,24 @@ pub struct GuestPolicy {
     pub(crate) keyring: Option<Keyring>,
     /// A setting whose secret could not be read with its configuration, and why.
     pub(crate) missing_secret: Option<(String, String)>,
-    // Released programs read and write these parts of the limits as fields.
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
-    pub limits: GuestLimits,
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
-    pub output: u64,
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
-    pub write_bytes: Option<u64>,
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
-    pub lock_names: u64,
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
-    pub max_lease: Duration,
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
-    pub min_retry: Duration,
+}
+
+impl Default for GuestPolicy {
+    fn default() -> Self {
+        Self {
+            grant: Grant::default(),
+            hosts: Vec::new(),
+            env: Vec::new(),
+            config: Arc::default(),
+            prefix: String::new(),
+            reuse: 1,
+            tenant_quotas: TenantQuotas::default(),
+            shared_prefix: false,
+            call_limits: CallLimits::default(),
+            keyring: None,
+            missing_secret: None,
+        }
+    }
 }
 
 impl GuestPolicy {
@@ -117,13 +114,12 @@ impl GuestPolicy {
     /// Sets what each call may use.
     pub fn call_limits(mut self, limits: CallLimits) -> Self {
         self.call_limits = limits;
-        self.set_former_limits(&limits);
         self
     }
 
     /// What each call may use.
     pub fn get_call_limits(&self) -> CallLimits {
-        self.former_limits_over(&self.call_limits)
+        self.call_limits
     }
 
     /// Lets an instance of a plugin or an HTTP handler serve up to this many calls or requests, one after the other. That saves its
@@ -170,7 +166,7 @@ impl GuestPolicy {
 
     /// The policy of one run, which can add to the environment.
     pub(super) fn of_run(&self, run: &mut GuestRun) -> Self {
-        let mut policy = run.former_rights_over(self);
+        let mut policy = self.clone();
         policy.env.append(&mut run.env);
         // The fields are public, so a name can be there twice. Guests would take the first.
         let mut seen = HashSet::new();

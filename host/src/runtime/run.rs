@@ -4,10 +4,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::former_rights::GuestLimits;
 use super::policy::{names_of, set_variable};
 use super::wasi::output::{Capture, Output, OutputLine};
-use crate::guest::Grant;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is
 /// discarded.
@@ -24,12 +22,6 @@ pub struct GuestRun {
     pub stdout: Output,
     /// Where its standard error goes.
     pub stderr: Output,
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "give the grant to the tenant's policy, or use `Tenant::with_policy`")]
-    pub grant: Option<Grant>,
-    #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "give `CallLimits` to the tenant's policy, or use `Tenant::with_policy`")]
-    pub limits: Option<GuestLimits>,
 }
 
 impl GuestRun {

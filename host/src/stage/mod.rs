@@ -24,8 +24,6 @@ mod large_jobs;
 mod native_only;
 mod registry;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::stage::*;
 #[doc(inline)]
 pub use crate::envelope::{Digest, StageId};
 #[cfg(feature = "component")]

@@ -5,8 +5,6 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::Ttl;
-#[doc(hidden)]
-pub use crate::compat::renamed::store_browse::*;
 use crate::glob::Glob;
 
 /// How many of an entry's first bytes [`ScannedDetails`] has: enough to identify its writer.

@@ -40,8 +40,6 @@ pub mod unreliable;
 
 #[doc(inline)]
 pub use crate::clock::Millis;
-#[doc(hidden)]
-pub use crate::compat::renamed::store::*;
 #[doc(inline)]
 pub use crate::envelope::{Claim, Generation, Tag, TagState};
 #[doc(inline)]

@@ -32,7 +32,7 @@ fn sources(path: PathBuf) -> Vec<PathBuf> {
 /// What follows `crate::` outside of comments, macros, tests, and the re-exports of former names.
 fn used_modules(code: &str) -> impl Iterator<Item = &str> {
     let lines = code.lines().take_while(|line| *line != "mod tests {");
-    let lines = lines.filter(|line| !line.contains("$crate") && !line.starts_with("pub use crate::compat::renamed::"));
+    let lines = lines.filter(|line| !line.contains("$crate"));
     let paths = lines.flat_map(|line| line.split("//").next().unwrap().split("crate::").skip(1));
     paths.map(|path| path.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap())
 }
@@ -42,7 +42,7 @@ fn layers_use_only_what_comes_before_them() {
     let page = fs::read_to_string(root().join("CONTRIBUTING.md")).unwrap();
     let layers = layers(&page);
     let (order, mut found, mut faults) = (layers.concat(), BTreeSet::new(), BTreeSet::new());
-    for module in children(&root().join("host/src")).filter(|module| !["lib", "compat"].contains(&stem(module))) {
+    for module in children(&root().join("host/src")).filter(|module| stem(module) != "lib") {
         let at =
             order.iter().position(|name| *name == stem(&module)).unwrap_or_else(|| panic!("{} is in no layer", module.display()));
         found.insert(order[at]);

@@ -5,7 +5,6 @@ mod code_cache;
 mod compiled;
 mod dynamic_calls;
 mod fixtures;
-mod former_api;
 mod guest_runs;
 mod guest_sdk;
 mod hostile;

@@ -24,7 +24,7 @@ use crate::runtime::cpu::route::Route;
 use crate::runtime::cpu::scheduler::Limit;
 use crate::runtime::cpu::threads::at_home;
 use crate::runtime::loaded::{GuestCode, Loaded};
-use crate::runtime::{CallMeter, GuestError, GuestPolicy, GuestRun, metrics};
+use crate::runtime::{CallMeter, GuestError, GuestPolicy, metrics};
 
 /// The most calls around a call. It ends a recursion also in a tenant without quotas.
 const MAX_DEPTH: usize = 64;
@@ -35,10 +35,10 @@ const REFUSING: Duration = Duration::from_millis(100);
 
 impl Loaded {
     /// Waits until guest code may begin. A start never waits.
-    pub(crate) async fn admit(&self, run: &GuestRun, origin: Origin<'_>, route: Route) -> Result<Call, Refusal> {
+    pub(crate) async fn admit(&self, origin: Origin<'_>, route: Route) -> Result<Call, Refusal> {
         let outer = CallContext::current().filter(|_| !matches!(origin, Origin::WarmStart));
         let depth = outer.as_deref().map_or(0, CallContext::depth);
-        let rank = |policy: &GuestPolicy| CallProfile { origin, depth, deadline: run.former_limits_over(policy).deadline }.rank();
+        let rank = |policy: &GuestPolicy| CallProfile { origin, depth, deadline: policy.call_limits.deadline }.rank();
         let mut policy = self.tenant.current_policy();
         let (mut ranking, mut permits) = (rank(&policy), Permits::default());
         if depth > MAX_DEPTH {
@@ -57,7 +57,7 @@ impl Loaded {
             // Boxed, so that calls that need not wait stay small.
             return Err(Box::pin(self.shed(time, Overload { limit, reporting: ranking.reporting })).await);
         }
-        let limits = run.former_limits_over(&policy);
+        let limits = policy.call_limits;
         let meters = match origin {
             Origin::TrialStart { processor_time, .. } => {
                 Meters::default().and(&processor_time.map(CallMeter::with_processor_time))

@@ -126,7 +126,7 @@ impl Plugin<AnyWorld> {
     /// See [`DynamicCallError`].
     pub async fn call_json(&self, function: &str, arguments: impl Into<Vec<u8>>) -> Result<String, DynamicCallError> {
         let (target, text) = (self.target(function, None)?, arguments.into());
-        let mut call = self.loaded.admit(&self.settings, Origin::Call, target.route()).await.map_err(GuestError::from)?;
+        let mut call = self.loaded.admit(Origin::Call, target.route()).await.map_err(GuestError::from)?;
         let mut arguments = CountedJson { text, ..CountedJson::for_arguments(&self.loaded) };
         arguments.allowance.take(arguments.text.len());
         let work = self.json_work(&mut call, target, std::future::ready(Ok(arguments))).await?;
@@ -155,7 +155,7 @@ impl Plugin<AnyWorld> {
         let unknown = || DynamicCallError::UnknownFunction(name.to_owned());
         let ty = self.exports()?.ty(interface, name).ok_or_else(unknown)?;
         let (has_result, is_async, limit) = (ty.results().len() > 0, ty.async_(), ValueLimit::of_call(&self.loaded));
-        let mut call = self.loaded.admit(&self.settings, Origin::Call, Route::of_name(name)).await.map_err(GuestError::from)?;
+        let mut call = self.loaded.admit(Origin::Call, Route::of_name(name)).await.map_err(GuestError::from)?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let (interface, name) = (interface.map(str::to_owned), name.to_owned());
         let work = async move {

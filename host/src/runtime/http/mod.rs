@@ -51,11 +51,9 @@ use super::error::GuestError;
 use super::instance::pool::Pool;
 use super::instance::state::Host;
 use super::load::builds::{Builds, Exports};
-use super::load::source::Wasm;
 use super::load::unknown_imports::UnknownImports;
 use super::load::{accepted, check, linker};
 use super::loaded::Loaded;
-use super::policy::GuestPolicy;
 use super::run::GuestRun;
 use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant};
 use crate::account::turns::Turns;
@@ -98,8 +96,6 @@ struct Shared {
     loaded: Loaded,
     responder: Responder,
     settings: GuestRun,
-    /// Their `http_…` parts apply in place of those of the policy.
-    own_limits: Option<CallLimits>,
     turns: Arc<Turns>,
     /// The requests among these turns that are in their grace period.
     departed: TaskTracker,
@@ -177,40 +173,11 @@ impl HttpGuest {
             loaded,
             settings: if let Responder::Plugin(api) = &responder { api.plugin.settings.clone() } else { GuestRun::default() },
             responder,
-            own_limits: None,
             turns: Turns::new(None),
             departed: TaskTracker::new(),
             is_inline: false,
             wording: &[],
             has_logged_cancellation: Arc::default(),
-        }))
-    }
-
-    pub(crate) fn load_on_this_thread(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
-        Builds::load_on_this_thread(tenant, None, wasm).map(Self::new)
-    }
-
-    pub(crate) fn tenant(&self) -> &Tenant {
-        &self.0.loaded.tenant
-    }
-
-    /// Both share the code, also after a replacement, and the limits and turns of their requests.
-    pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
-        let (loaded, own_limits) = (self.0.loaded.in_tenant(tenant.clone()), Some(self.limits()));
-        let responder = match &self.0.responder {
-            Responder::Handler(builds, _) => Responder::of_handler(&loaded, builds),
-            Responder::Plugin(api) => Responder::Plugin(api.with(api.plugin.in_tenant(tenant))),
-        };
-        Self(Arc::new(Shared { loaded, responder, own_limits, ..Shared::clone(&self.0) }))
-    }
-
-    /// The same handler with the `http_…` parts of these limits, and with turns of its own.
-    pub(crate) fn with_http_limits(&self, limits: &CallLimits) -> Self {
-        Self(Arc::new(Shared {
-            own_limits: Some(*limits),
-            turns: Turns::new(None),
-            departed: TaskTracker::new(),
-            ..Shared::clone(&self.0)
         }))
     }
 
@@ -246,13 +213,8 @@ impl HttpGuest {
         self.0.wording.iter().fold(text, |text, (words, replacement)| text.replace(words, replacement))
     }
 
-    /// The policy with which it was loaded. [`Tenant::current_policy`] has later changes.
-    pub fn policy(&self) -> &GuestPolicy {
-        &self.0.loaded.tenant.policy
-    }
-
     fn limits(&self) -> CallLimits {
-        self.0.own_limits.unwrap_or_else(|| self.0.loaded.tenant.call_limits())
+        self.0.loaded.tenant.call_limits()
     }
 
     /// The digest of the build that new requests get.
@@ -281,13 +243,6 @@ impl HttpGuest {
             Responder::Handler(builds, _) => builds.replace(&self.0.loaded, &self.0.settings, wasm.into()).await,
             // Boxed, so that the future of a handler's replacement stays as small as it is.
             Responder::Plugin(api) => Box::pin(api.plugin.replace_async(wasm.into())).await,
-        }
-    }
-
-    pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        match &self.0.responder {
-            Responder::Handler(builds, _) => builds.replace_on_this_thread(&self.0.loaded, wasm),
-            Responder::Plugin(api) => api.plugin.replace_on_this_thread(wasm),
         }
     }
 
@@ -356,26 +311,23 @@ impl HttpGuest {
             Responder::Handler(builds, pool) => (Callee::Handler(builds, pool), with_host(request)?),
             Responder::Plugin(api) => (Callee::Function(api, api.target(&request)?), request),
         };
-        let of_policy = self.0.loaded.tenant.call_limits();
-        let CallLimits { http_body: max, http_response, http_concurrency, http_wait, .. } =
-            self.0.own_limits.unwrap_or(of_policy);
+        let CallLimits { http_body: max, http_response, http_concurrency, http_wait, disconnect_grace, .. } = self.limits();
         if request.body().size_hint().lower() > max {
             return Err(Failure::too_large(max));
         }
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
-        let Shared { loaded, settings, turns, departed, .. } = &*self.0;
+        let Shared { loaded, turns, departed, .. } = &*self.0;
         let route = if let Callee::Function(_, target) = &callee { target.route() } else { Route::of_request(&request) };
         let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
         let mut call =
-            loaded.admit(settings, Origin::Request(&limits), route).await.map_err(|why| Failure::refused(why, departed.len()))?;
+            loaded.admit(Origin::Request(&limits), route).await.map_err(|why| Failure::refused(why, departed.len()))?;
         let attendance = Arc::clone(call.attendance.insert(Arc::default()));
         let (sender, head) = oneshot::channel();
         let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress), attendance: Arc::clone(&attendance) };
         let handler = self.start(callee, exchange, call, http_response).await.map_err(|why| Failure::before_call(&why))?;
         let awaited = Some(AwaitedHead { head, since: Instant::now(), limit: http_response });
-        let mut attended =
-            Attended { handler, awaited, progress, attendance, guest: self.clone(), grace: of_policy.disconnect_grace };
+        let mut attended = Attended { handler, awaited, progress, attendance, guest: self.clone(), grace: disconnect_grace };
         // The grace is for a client that leaves, not for a handler that has broken a limit.
         let (head, body) = self.head(&mut attended, max).await.inspect_err(|_| drop(attended.handler.take()))?.into_parts();
         attended.awaited = None;

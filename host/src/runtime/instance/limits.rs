@@ -13,7 +13,6 @@ use crate::guest::{CallLimits, PolicySource as _};
 use crate::runtime::call::meter::Meters;
 use crate::runtime::cpu::time_slice;
 use crate::runtime::error::MemoryRefusal;
-use crate::runtime::former_rights::GuestLimits;
 use crate::runtime::tenant::LivePolicy;
 
 /// What an empty memory costs a tenant.
@@ -43,7 +42,6 @@ impl CallLimits {
 #[derive(Debug)]
 pub struct GuestMeter {
     pub(crate) limits: CallLimits,
-    pub(crate) former_limits: GuestLimits,
     /// The bytes for wasmtime's tasks, and again for its handles. They cannot be measured, so their number is limited.
     unmeasured: u64,
     /// The memory of its tenant.
@@ -70,7 +68,6 @@ impl GuestMeter {
     pub fn with_limits(limits: &CallLimits) -> Self {
         Self {
             limits: *limits,
-            former_limits: GuestLimits::of(limits),
             unmeasured: limits.host_memory(),
             tenant_memory: u64::MAX,
             memory_used: 0,

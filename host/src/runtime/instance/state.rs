@@ -60,7 +60,7 @@ impl GuestState {
     ) -> Result<Store<Host>, GuestError> {
         let limits = policy.get_call_limits();
         let printed = OutputQuota::new(limits.output);
-        let live = tenant.policy_for(&run);
+        let live = Arc::clone(tenant.live_policy());
         let mut wasi = wasi(name, run, outputs, &printed, &policy)?;
         let network = if tenant.runtime.allows_sockets {
             NetworkAccess::grant(&live, &policy, &mut wasi)

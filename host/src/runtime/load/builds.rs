@@ -10,7 +10,6 @@ use wasmtime::component::Linker;
 
 use super::code::Build;
 use super::linker::PlatformLinkers;
-use super::source::Wasm;
 use super::unknown_imports::UnknownImports;
 use crate::engine::{CompiledComponent, Replaceable};
 use crate::error::{Error, Invalid};
@@ -87,16 +86,6 @@ impl<E: Exports> Builds<E> {
         }
     }
 
-    /// Without a trial start, which would need a tokio runtime.
-    pub(crate) fn load_on_this_thread(
-        tenant: Tenant,
-        imports: Option<PlatformLinkers>,
-        wasm: &Wasm,
-    ) -> Result<(Loaded, Arc<Self>), Error> {
-        let build = tenant.runtime.code.build(wasm, imports.as_ref(), Some(tenant.state.account.number))?;
-        Ok(Self::new(Loaded::new(tenant, E::KIND, &wasm.name()), imports, build))
-    }
-
     fn new(loaded: Loaded, imports: Option<PlatformLinkers>, build: Arc<Build<E>>) -> (Loaded, Arc<Self>) {
         let (digest, present) = (Mutex::new(build.code.digest), Replaceable::new(Some(build)));
         loaded.account().hold(&present);
@@ -151,10 +140,6 @@ impl<E: Exports> Builds<E> {
         }
     }
 
-    pub(crate) fn replace_on_this_thread(&self, loaded: &Loaded, wasm: &Wasm) -> Result<(), Error> {
-        self.put(loaded, loaded.code().build(wasm, self.imports.as_ref(), Some(loaded.account().number))?)
-    }
-
     fn put(&self, loaded: &Loaded, build: Arc<Build<E>>) -> Result<(), Error> {
         let (new, mut digest) = (build.code.digest, self.digest.lock().unwrap_or_else(PoisonError::into_inner));
         if !self.present.replace(Some(build)) {
@@ -187,10 +172,10 @@ async fn try_start<E: Exports>(
     // One at a time, so that a tenant's uploads cannot take all room for instances. A load inside a call may be inside such a start.
     let _one = if CallContext::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
-    let deadline = loaded.deadline(&run);
+    let deadline = loaded.deadline();
     let timeout = deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE));
     let origin = Origin::TrialStart { timeout, processor_time: deadline };
-    let mut call = loaded.admit(&run, origin, Route::default()).await.map_err(|why| Failure::Tried(why.error))?;
+    let mut call = loaded.admit(origin, Route::default()).await.map_err(|why| Failure::Tried(why.error))?;
     let capacity = loaded.reserve(&mut call, &build.code, None, false).await;
     let mut sandbox =
         capacity.and_then(|capacity| loaded.sandbox(capacity, run, &build.code, state)).map_err(|why| match why {

@@ -143,7 +143,7 @@ impl Tenant {
 
     /// Adds its id to the error of a load. The id of an unlisted tenant is often the component's own name.
     pub(crate) fn named_in(&self, error: Error) -> Error {
-        if self.is_listed() { error.of_tenant(self.id()) } else { error }
+        if self.state.is_listed { error.of_tenant(self.id()) } else { error }
     }
 
     /// Waits for a load until the tenant is closed.

@@ -15,8 +15,8 @@ use crate::runtime::{Inner, Runtime, Tenant};
 /// The functions of the platform that guests can import: see [`Runtime::platform_functions`]. Clones share the linker.
 #[derive(Clone)]
 pub struct Plugins {
-    pub(crate) runtime: Arc<Inner>,
-    pub(crate) linkers: PlatformLinkers,
+    runtime: Arc<Inner>,
+    linkers: PlatformLinkers,
 }
 
 impl Runtime {
@@ -70,13 +70,13 @@ impl Runtime {
         &self,
         imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()> + Clone,
     ) -> Result<Plugins, Error> {
-        let mut plugins = self.functions_on_demand(imports.clone())?;
+        let on_demand = self.inner.code.linkers.with(imports.clone()).map_err(|why| refusal(&why))?;
         let linker = |kind| {
             let of_pool = self.inner.code.pools.as_ref().and_then(|pools| pools.linkers(kind));
             of_pool.map(|linkers| linkers.with(imports.clone())).transpose().map_err(|why| refusal(&why))
         };
-        plugins.linkers.pooled = PerPool { general: linker(PoolKind::General)?, interpreters: linker(PoolKind::Interpreters)? };
-        Ok(plugins)
+        let pooled = PerPool { general: linker(PoolKind::General)?, interpreters: linker(PoolKind::Interpreters)? };
+        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers: PlatformLinkers { on_demand, pooled, state: None } })
     }
 
     /// [`Runtime::platform_functions`] for functions that need state of your service, such as a pool of database connections.
@@ -127,16 +127,6 @@ impl Runtime {
         let mut plugins = self.platform_functions(|linker| imports(linker, state_of))?;
         plugins.linkers.state = Some(Arc::new(move || Box::new(state.clone())));
         Ok(plugins)
-    }
-
-    /// [`Runtime::platform_functions`] for guests that never use the pool.
-    pub(crate) fn functions_on_demand(
-        &self,
-        imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>,
-    ) -> Result<Plugins, Error> {
-        let on_demand = self.inner.code.linkers.with(imports).map_err(|why| refusal(&why))?;
-        let linkers = PlatformLinkers { on_demand, pooled: PerPool::default(), state: None };
-        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers })
     }
 }
 

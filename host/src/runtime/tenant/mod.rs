@@ -10,7 +10,7 @@ use self::live_policy::Policies;
 use self::registry::PrefixClaim;
 use super::instance::pool::Changes;
 use super::stages::TenantStages;
-use super::{GuestPolicy, GuestRun, Inner, Runtime};
+use super::{GuestPolicy, Inner, Runtime};
 use crate::account::turns::Turns;
 use crate::account::{Account, TenantQuotas, Usage};
 use crate::cache::Caches;
@@ -60,8 +60,6 @@ pub struct Tenant {
     pub(super) state: Arc<TenantState>,
     /// That of the guests which this handle loads.
     live_policy: Arc<LivePolicy>,
-    /// What that was when the handle was made.
-    pub(crate) policy: Arc<GuestPolicy>,
 }
 
 /// The runtime lists this part, so it must not keep the runtime alive.
@@ -76,7 +74,7 @@ pub(super) struct TenantState {
     #[cfg(feature = "http")]
     pub(super) connections: Arc<super::http::Connections>,
     /// Whether [`Runtime::tenant`] made it. Otherwise it lives as long as its handles and guests.
-    is_listed: bool,
+    pub(super) is_listed: bool,
     prefix: Prefix,
     pub(super) loading: Arc<super::load::loader::OwnTurns>,
 }
@@ -98,8 +96,8 @@ impl Runtime {
     /// # Errors
     /// [`Invalid::DuplicateTenant`]; [`Invalid::TenantSetting`] for a quota that cannot work, or a prefix that overlaps another
     /// tenant's; [`Error::Invalid`] or [`Error::Limit`] for a malformed id; [`Error::Denied`] after a shutdown.
-    pub fn tenant(&self, id: impl AsRef<str>, policy: GuestPolicy) -> Result<Tenant, Error> {
-        let (id, mut policy) = (id.as_ref(), self.inner.former_rights.limit(policy));
+    pub fn tenant(&self, id: impl AsRef<str>, mut policy: GuestPolicy) -> Result<Tenant, Error> {
+        let id = id.as_ref();
         check_name("tenant id", id)?;
         policy.tenant_quotas.check(id)?;
         policy.check_secrets()?;
@@ -114,7 +112,7 @@ impl Runtime {
         let registry = &self.inner.tenants;
         let claim = registry.claim_for_new(id, &policy)?;
         let account = Account::new(id, policy.tenant_quotas.clone(), true, registry.metrics_of(id));
-        let tenant = Tenant::new(&self.inner, account, id, policy, prefix, true);
+        let tenant = Tenant::new(&self.inner, account, policy, prefix, true);
         registry.list(&tenant.state, claim)?;
         tracing::debug!(tenant = id, "added a tenant");
         Ok(tenant)
@@ -128,7 +126,12 @@ impl Runtime {
     /// # Errors
     /// [`Invalid::TenantSetting`] for a quota that cannot work; [`Error::Invalid`] or [`Error::Limit`] for a malformed prefix.
     pub fn unlisted_tenant(&self, name: &str, policy: GuestPolicy) -> Result<Tenant, Error> {
-        Tenant::unlisted(&self.inner, name, name, self.inner.former_rights.limit(policy))
+        let quotas = policy.tenant_quotas.clone();
+        quotas.check(name)?;
+        policy.check_secrets()?;
+        policy.keyring.as_ref().map(Keyring::keys).transpose()?;
+        let (is_metered, prefix) = (quotas != TenantQuotas::default(), whole_prefix(&self.inner, &policy)?);
+        Ok(Tenant::new(&self.inner, Account::new(name, quotas, is_metered, None), policy, prefix, false))
     }
 
     /// The tenant with this id.
@@ -172,32 +175,14 @@ impl Runtime {
 }
 
 impl Tenant {
-    /// [`Runtime::unlisted_tenant`]. `name` is what the `for_tenant` of stages gets.
-    pub(crate) fn unlisted(runtime: &Arc<Inner>, id: &str, name: &str, policy: GuestPolicy) -> Result<Self, Error> {
-        let quotas = policy.tenant_quotas.clone();
-        quotas.check(id)?;
-        policy.check_secrets()?;
-        policy.keyring.as_ref().map(Keyring::keys).transpose()?;
-        let (is_metered, prefix) = (quotas != TenantQuotas::default(), whole_prefix(runtime, &policy)?);
-        Ok(Self::new(runtime, Account::new(id, quotas, is_metered, None), name, policy, prefix, false))
-    }
-
-    /// `name` is what the `for_tenant` of stages gets.
-    fn new(
-        runtime: &Arc<Inner>,
-        account: Arc<Account>,
-        name: &str,
-        policy: GuestPolicy,
-        prefix: Prefix,
-        is_listed: bool,
-    ) -> Self {
+    fn new(runtime: &Arc<Inner>, account: Arc<Account>, policy: GuestPolicy, prefix: Prefix, is_listed: bool) -> Self {
         // Held until the registry has the tenant, so that it cannot miss a stage that is being added.
         let (caches, changes) = (runtime.caches(), Arc::default());
         caches.warn_of_replaced_keys(account.id(), policy.keyring.as_ref(), |cache| policy.grant.caches.contain(cache));
         let own_caches = policy.own_caches(&caches, prefix.clone());
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
-            stages: TenantStages::new(&own_caches, name, &account, &changes),
+            stages: TenantStages::new(&own_caches, account.id(), &account, &changes),
             calls: Turns::new(policy.tenant_quotas.calls),
             changes,
             #[cfg(feature = "http")]
@@ -214,26 +199,20 @@ impl Tenant {
 
     fn of(runtime: &Arc<Inner>, state: Arc<TenantState>) -> Self {
         let live_policy = Arc::clone(&state.policies.of_tenant);
-        Self { runtime: Arc::clone(runtime), policy: live_policy.current(), live_policy, state }
+        Self { runtime: Arc::clone(runtime), live_policy, state }
     }
 
-    pub(crate) fn is_listed(&self) -> bool {
-        self.state.is_listed
-    }
-
-    /// The same tenant, for guests that need other rights or limits than its other ones. The guests that the result loads have this
-    /// policy, and still share the tenant's prefix, quotas and stages.
+    /// The same tenant, for guests that should have fewer rights or lower limits than its other ones. The guests that the result
+    /// loads still share the tenant's prefix, quotas and stages.
     ///
-    /// They never gain from a [change](Tenant::set_policy) of the tenant's policy. While the tenant lacks a lock, lock class, cache,
-    /// directory or host that it has now, they keep of that kind only what the tenant has. A limit that is lower than now applies to them too.
-    /// If the tenant gets one of their rights or limits later and loses it again, they lose it as well.
+    /// They have what both this policy and the tenant's present one allow, also after a [change](Tenant::set_policy) of either.
     ///
     /// # Errors
     /// [`Invalid::TenantSetting`] if the policy has another prefix or other quotas than the tenant.
     pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
         let policies = self.state.policies.lock();
         let live_policy = policies.add(self.policy_of_some_guests(policy)?);
-        Ok(Self { policy: live_policy.current(), live_policy, ..self.clone() })
+        Ok(Self { live_policy, ..self.clone() })
     }
 
     /// Replaces its policy, for all its handles and for the guests that are loaded or running. What is spent of its quotas stays spent.
@@ -307,7 +286,7 @@ impl Tenant {
             let why = "cannot be set, because its usage is not counted: give it a quota from the start, or use `Runtime::tenant`";
             return Err(self.invalid("tenant_quotas", why));
         }
-        Ok(self.runtime.former_rights.limit(self.keep_keyring(policy)?.prefix(&current.prefix)))
+        Ok(self.keep_keyring(policy)?.prefix(&current.prefix))
     }
 
     /// The same for a policy that only some guests have.
@@ -318,14 +297,12 @@ impl Tenant {
         if !policy.prefix.is_empty() && policy.prefix != *prefix {
             return Err(self.invalid("prefix", why));
         }
-        // The policy may be a copy of `Tenant::policy`, with the quotas of that time.
-        if ![&TenantQuotas::default(), tenant_quotas, &self.policy.tenant_quotas].contains(&&policy.tenant_quotas) {
+        if policy.tenant_quotas != TenantQuotas::default() && policy.tenant_quotas != *tenant_quotas {
             let why =
                 "is the same for all its guests: leave it out of the guest's policy, and set it with the tenant's own handle";
             return Err(self.invalid("tenant_quotas", why));
         }
-        let policy = self.keep_keyring(policy)?.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix);
-        Ok(self.runtime.former_rights.limit(policy))
+        Ok(self.keep_keyring(policy)?.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix))
     }
 
     /// Open caches would go on with the former keyring.
@@ -367,13 +344,9 @@ impl Tenant {
         crate::guest::PolicySource::limits(&*self.live_policy)
     }
 
-    /// The policy that the instance of a run follows.
-    pub(super) fn policy_for(&self, run: &GuestRun) -> Arc<LivePolicy> {
-        if !run.has_former_rights() {
-            return Arc::clone(&self.live_policy);
-        }
-        let policies = self.state.policies.lock();
-        policies.add(run.former_rights_over(&self.current_policy()))
+    /// The policy that its instances follow.
+    pub(super) fn live_policy(&self) -> &Arc<LivePolicy> {
+        &self.live_policy
     }
 
     /// The start of its keys in the store, including the runtime's prefix.
@@ -438,7 +411,7 @@ impl Tenant {
     /// [`Error::Unavailable`], after which
     /// the call can be repeated.
     pub async fn delete_data(&self) -> Result<u64, Error> {
-        if self.policy.shared_prefix || !self.is_listed() {
+        if self.state.policy().shared_prefix || !self.state.is_listed {
             let why = "is shared, so the data may belong to others too: clear its caches one by one";
             return Err(invalid_prefix(self.id(), why.to_owned()));
         }

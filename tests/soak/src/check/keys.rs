@@ -16,6 +16,9 @@ const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// How long an entry is kept at most, with a claim.
 const ENTRY_MS: u64 = EXPIRE_MS + HERD_MS + LEASE_MS;
 
+/// How long the last key of a lock is kept at most.
+const LOCK_MS: u64 = LEASE_MS + 5 * MINUTE_MS;
+
 /// How long a tag is remembered at most.
 const TAG_MS: u64 = 2 * (HOUR_MS + ENTRY_MS);
 
@@ -23,31 +26,29 @@ const TAG_MS: u64 = 2 * (HOUR_MS + ENTRY_MS);
 const OTHER_KEYS: usize = TENANTS * TAGS + 32;
 
 pub(super) fn check(history: &History) -> Vec<String> {
-    // Other releases may keep the fence of a lock for a day.
-    let lock_ms = LEASE_MS + if history.has_other_release() { 24 * HOUR_MS } else { 5 * MINUTE_MS };
     // Each comparison reads all calls, so a long run has no more of them than a short one.
     let mut samples = history.store.iter().rev().step_by(history.store.len() / 20 + 1);
-    let surplus = samples.find_map(|usage| surplus(&history.calls, usage, lock_ms));
-    surplus.into_iter().chain(history.leftovers.iter().filter_map(|(key, ms)| leftover(key, *ms, lock_ms))).collect()
+    let surplus = samples.find_map(|usage| surplus(&history.calls, usage));
+    surplus.into_iter().chain(history.leftovers.iter().filter_map(|(key, ms)| leftover(key, *ms))).collect()
 }
 
-fn surplus(calls: &[Call], usage: &StoreUsage, lock_ms: u64) -> Option<String> {
+fn surplus(calls: &[Call], usage: &StoreUsage) -> Option<String> {
     let within =
         |ms: u64| calls.iter().filter(move |call| call.span.from <= usage.at && usage.at <= call.span.to + ms * MILLISECOND);
-    let locks: BTreeSet<_> = within(lock_ms).filter_map(Call::lock).collect();
+    let locks: BTreeSet<_> = within(LOCK_MS).filter_map(Call::lock).collect();
     let entries: BTreeSet<_> = within(ENTRY_MS).filter_map(Call::entry).collect();
     let names = locks.len() + entries.len();
     (usage.keys > (names + OTHER_KEYS) as u64)
         .then(|| format!("the store had {} keys for {names} names that were used lately", usage.keys))
 }
 
-fn leftover(key: &str, ms: Option<u64>, lock_ms: u64) -> Option<String> {
+fn leftover(key: &str, ms: Option<u64>) -> Option<String> {
     let limit = if key.contains(":{}tag:") {
         TAG_MS
     } else if key.contains(":cache:") {
         ENTRY_MS
     } else if key.contains(":bellwether:") {
-        lock_ms
+        LOCK_MS
     } else {
         return Some(format!("{key} is still held after all hosts have exited"));
     };

@@ -225,8 +225,6 @@ fn keys_that_are_left_end_soon() {
     breaks("keys", &left(FENCE, None), "never expires");
     breaks("keys", &left("soak:cache:pages:a", Some(60_000)), "stays for 60 s");
     breaks("keys", &left("soak:a", Some(1_000)), "still held");
-    let hosts = [(0, Host { other_release: true, ..Host::default() })].into();
-    keeps("keys", &History { hosts, ..left(FENCE, Some(86_400_000)) });
 }
 
 #[test]
