@@ -116,28 +116,6 @@ impl Glob {
         covered.last() == Some(&true)
     }
 
-    /// Whether some text matches both patterns. It takes any two sets to have a character in common.
-    #[cfg(feature = "component")]
-    pub(crate) fn overlaps(&self, other: &Self) -> bool {
-        // How many tokens of each pattern can have matched the same text.
-        let (mut open, mut seen) = (vec![(0, 0)], std::collections::HashSet::new());
-        while let Some((ours, theirs)) = open.pop() {
-            match (self.tokens.get(ours), other.tokens.get(theirs)) {
-                _ if !seen.insert((ours, theirs)) => {}
-                (None, None) => return true,
-                (Some(Token::Run), Some(_)) | (Some(_), Some(Token::Run)) => {
-                    open.extend([(ours + 1, theirs), (ours, theirs + 1)]);
-                }
-                (Some(Token::Run), None) => open.push((ours + 1, theirs)),
-                (None, Some(Token::Run)) => open.push((ours, theirs + 1)),
-                (Some(Token::Char(c)), Some(token)) | (Some(token), Some(Token::Char(c))) if !token.takes(*c) => {}
-                (Some(_), Some(_)) => open.push((ours + 1, theirs + 1)),
-                _ => {}
-            }
-        }
-        false
-    }
-
     /// The pattern for all texts that contain this one.
     pub(crate) fn containing(part: &str) -> Self {
         Self { tokens: [Token::Run].into_iter().chain(part.chars().map(Token::Char)).chain([Token::Run]).collect() }

@@ -31,6 +31,8 @@ pub struct AllowedHost {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Host {
     Name(String),
+    /// Only the public addresses of a name. That is what the name has in common with a pattern.
+    PublicName(String),
     Address(IpAddr),
     /// What follows the `*`: nothing, or a dot and a name.
     Pattern(String),
@@ -104,7 +106,7 @@ fn is_name(host: &str) -> bool {
 impl fmt::Display for AllowedHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.host {
-            Host::Name(name) => f.write_str(name)?,
+            Host::Name(name) | Host::PublicName(name) => f.write_str(name)?,
             Host::Pattern(end) => write!(f, "*{end}")?,
             Host::Address(IpAddr::V4(address)) => write!(f, "{address}")?,
             Host::Address(IpAddr::V6(address)) => write!(f, "[{address}]")?,
@@ -134,18 +136,24 @@ impl AllowedHost {
         let covers_host = match (&self.host, &other.host) {
             (Host::Pattern(own), Host::Pattern(other)) => other.ends_with(own.as_str()),
             (own, Host::Address(other)) => own.has_address(*other),
+            (own, Host::PublicName(other)) => own.has_name(other),
             (own, other) => own == other,
         };
         covers_host && (self.port.is_none() || self.port == other.port)
     }
 
-    /// Whether both allow something in common.
-    pub(crate) fn overlaps(&self, other: &Self) -> bool {
-        let meets = |one: &Self, other: &Self| match &other.host {
-            Host::Name(name) => one.host.has_name(name),
-            _ => Self { port: None, ..one.clone() }.covers(other),
+    /// What both allow.
+    pub(crate) fn intersection(&self, other: &Self) -> Option<Self> {
+        let port = self.port.or(other.port);
+        if port.is_some_and(|port| !other.has_port(port)) {
+            return None;
+        }
+        let within = |outer: &Self, inner: &Self| match &inner.host {
+            host if outer.covers(&Self { host: host.clone(), port }) => Some(host.clone()),
+            Host::Name(name) if outer.host.has_name(name) => Some(Host::PublicName(name.clone())),
+            _ => None,
         };
-        self.port.is_none_or(|port| other.has_port(port)) && (meets(self, other) || meets(other, self))
+        within(self, other).or_else(|| within(other, self)).map(|host| Self { host, port })
     }
 }
 
@@ -153,7 +161,7 @@ impl Host {
     pub(super) fn has_name(&self, name: &str) -> bool {
         let name = name.strip_suffix('.').unwrap_or(name);
         match self {
-            Self::Name(own) => own.eq_ignore_ascii_case(name),
+            Self::Name(own) | Self::PublicName(own) => own.eq_ignore_ascii_case(name),
             Self::Pattern(end) => is_name(name) && name.to_ascii_lowercase().ends_with(end.as_str()),
             Self::Address(_) => false,
         }
@@ -164,13 +172,13 @@ impl Host {
         match self {
             Self::Address(own) => *own == address.to_canonical(),
             Self::Pattern(end) => end.is_empty() && is_public(address),
-            Self::Name(_) => false,
+            Self::Name(_) | Self::PublicName(_) => false,
         }
     }
 
     /// Strangers can often register a name under a pattern, and give it any address.
     pub(super) fn reach(&self) -> Reach {
-        if matches!(self, Self::Pattern(_)) { Reach::Public } else { Reach::Anywhere }
+        if matches!(self, Self::Pattern(_) | Self::PublicName(_)) { Reach::Public } else { Reach::Anywhere }
     }
 }
 
@@ -259,7 +267,7 @@ mod tests {
         ] {
             let [one, other] = [one, other].map(|text| text.parse::<AllowedHost>().unwrap());
             assert_eq!(
-                (one.covers(&other), one.overlaps(&other), other.overlaps(&one)),
+                (one.covers(&other), one.intersection(&other).is_some(), other.intersection(&one).is_some()),
                 (covers, overlaps, overlaps),
                 "{one} {other}"
             );

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use super::narrowing::GivenPolicy;
+use super::intersection::intersection;
 use crate::error::Denied;
 use crate::guest::{CallLimits, Grant, PolicySource};
 use crate::runtime::GuestPolicy;
@@ -20,11 +20,11 @@ pub(crate) struct LivePolicy {
     changes: AtomicU64,
     changed: Notify,
     /// What these guests were given, which they never exceed. `None` for the tenant's own policy.
-    given: Option<Mutex<GivenPolicy>>,
+    given: Option<Mutex<GuestPolicy>>,
 }
 
 impl LivePolicy {
-    fn new(policy: GuestPolicy, given: Option<GivenPolicy>) -> Arc<Self> {
+    fn new(policy: GuestPolicy, given: Option<GuestPolicy>) -> Arc<Self> {
         // An instance takes the limits that it was made with for those of change 0. That holds only for the tenant's own policy.
         let changes = AtomicU64::new(given.is_some().into());
         Arc::new(Self { current: RwLock::new(Arc::new(policy)), changes, changed: Notify::new(), given: given.map(Mutex::new) })
@@ -94,7 +94,7 @@ impl Policies {
 impl PoliciesGuard<'_> {
     /// Adds a policy for some guests.
     pub(super) fn add(&self, policy: GuestPolicy) -> Arc<LivePolicy> {
-        let live = LivePolicy::new(policy.clone(), Some(GivenPolicy::new(policy, &self.of_tenant.current())));
+        let live = LivePolicy::new(intersection(&policy, &self.of_tenant.current()), Some(policy));
         self.of_guests.insert(Arc::downgrade(&live));
         live
     }
@@ -102,12 +102,13 @@ impl PoliciesGuard<'_> {
     /// Replaces one of the policies. If it is the tenant's own, the others follow.
     pub(super) fn replace(&self, live: &LivePolicy, policy: GuestPolicy) {
         if let Some(given) = &live.given {
-            *lock(given) = GivenPolicy::new(policy.clone(), &self.of_tenant.current());
-        } else {
-            for other in self.of_guests.members() {
-                if let Some(given) = &other.given {
-                    other.publish(lock(given).follow(&policy));
-                }
+            live.publish(intersection(&policy, &self.of_tenant.current()));
+            *lock(given) = policy;
+            return;
+        }
+        for other in self.of_guests.members() {
+            if let Some(given) = &other.given {
+                other.publish(intersection(&lock(given), &policy));
             }
         }
         live.publish(policy);

@@ -21,8 +21,8 @@ use crate::lock::Locks;
 use crate::names::{COMPANION, Prefix, check_name, prefix_of_tenant};
 
 pub(super) mod held;
+mod intersection;
 mod live_policy;
-mod narrowing;
 mod registry;
 
 pub(super) use live_policy::LivePolicy;

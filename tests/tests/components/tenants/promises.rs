@@ -40,12 +40,13 @@ async fn any_guest_sees_only_its_directories() {
         let (data, outside) = (root.path().join("data"), root.path().join("outside"));
         std::fs::create_dir(&data).unwrap();
         std::fs::write(&outside, "private").unwrap();
-        let (tenant, without) = kind.add(&runtime, "shop", GuestPolicy::default()).await;
-        let [reader, writer] = [false, true].map(|write| {
+        let [reading, writing] = [false, true].map(|write| {
             let directories = vec![Directory { host: data.clone(), guest: "/data".to_owned(), write }];
-            tenant.with_policy(GuestPolicy::default().grant(Grant { directories, ..Grant::none() })).unwrap()
+            GuestPolicy::default().grant(Grant { directories, ..Grant::none() })
         });
-        let (reader, writer) = (kind.load(&reader).await.unwrap(), kind.load(&writer).await.unwrap());
+        let (tenant, writer) = kind.add(&runtime, "shop", writing).await;
+        let reader = kind.load(&tenant.with_policy(reading).unwrap()).await.unwrap();
+        let without = kind.load(&tenant.with_policy(GuestPolicy::default()).unwrap()).await.unwrap();
         writer.answers("write /data/file first", "ok").await;
         reader.is_refused("write /data/file second", &["kind: "]).await;
         reader.answers("read /data/file", "first").await;

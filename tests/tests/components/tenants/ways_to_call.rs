@@ -147,19 +147,27 @@ async fn variable_has_only_the_value_that_was_set_last() {
 }
 
 #[tokio::test]
-async fn change_of_a_policy_that_is_undone_takes_only_what_the_tenant_loses() {
+async fn guest_with_its_own_policy_has_only_what_its_tenant_has_now() {
     let policy = |caches: &[&str], mib: u64| {
         let grant = Grant { caches: bellwether::guest::Names::matching(caches).unwrap(), ..Grant::none() };
         GuestPolicy::default().grant(grant).call_limits(CallLimits::default().memory(mib << 20))
     };
-    let usual = policy(&["pages"], 16);
-    let tenant = runtime().await.tenant("shop", usual.clone()).unwrap();
-    let guest = Kind::Plugin.load(&tenant.with_policy(policy(&["export*", "billing"], 64)).unwrap()).await.unwrap();
-    for meanwhile in [policy(&[], 8), policy(&["pages", "beta*"], 24), policy(&["pages", "billing"], 16)] {
-        guest.answers("set billing key value", "ok").await;
-        tenant.set_policy(meanwhile).unwrap();
-        tenant.set_policy(usual.clone()).unwrap();
-        guest.answers("set exports key value; allocate 32", "ok").await;
+    let (narrow, wide) = (policy(&["pages", "exports"], 16), policy(&["*"], 128));
+    let tenant = runtime().await.tenant("shop", narrow.clone()).unwrap();
+    let own = tenant.with_policy(policy(&["export*", "billing"], 64)).unwrap();
+    let guest = Kind::Plugin.load(&own).await.unwrap();
+    for _ in 0..2 {
+        guest.answers("set exports key value", "ok").await;
+        guest.is_refused("set billing key value", &["not granted"]).await;
+        guest.is_refused("allocate 32", &["memory"]).await;
+        tenant.set_policy(wide.clone()).unwrap();
+        guest.answers("set billing key value; allocate 32", "ok").await;
+        guest.is_refused("set pages key value", &["not granted"]).await;
+        guest.is_refused("allocate 96", &["memory"]).await;
+        tenant.set_policy(narrow.clone()).unwrap();
     }
+    // The guest's own handle cannot bring back what the tenant has lost.
+    own.set_policy(wide).unwrap();
+    guest.answers("set pages key value", "ok").await;
     guest.is_refused("set billing key value", &["not granted"]).await;
 }
