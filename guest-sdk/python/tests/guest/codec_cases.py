@@ -1,8 +1,9 @@
 """The SDK's own decoder and encoder beside cbor2, on unusual and damaged input. A component runs them too, because its stack is small."""
 
+import io
 import random
 import re
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -83,7 +84,8 @@ def damaged_bytes_are_read_as_by_cbor2_or_refused(_):
             data = damaged(dice, whole)
             are_read.append(is_read_as_by_cbor2(data))
             for kind in (wanted, Any):
-                with suppress(DecodeError):
+                # A damaged pattern can get the flag `re.DEBUG`, which prints.
+                with suppress(DecodeError), redirect_stdout(io.StringIO()):
                     decode(start + data, kind)
     assert 0.1 < sum(are_read) / len(are_read) < 0.9
 
