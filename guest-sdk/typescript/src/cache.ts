@@ -3,13 +3,13 @@
 import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
-import { call, checkText, checkTexts, invalid, milliseconds, optionalMilliseconds, refuseOldWorld, unwrap } from "./calls";
+import { call, checkText, checkTexts, invalid, milliseconds, optionalMilliseconds, unwrap } from "./calls";
 import { encodeContent } from "./cbor";
 import { increment } from "./counter";
 import type { Guard } from "./guard";
 import type * as wit from "./host";
 import { type ComputedEntry, type Request, getOrCompute } from "./lookup";
-import { type Change, type Target, setIfAbsent, touch, update } from "./update";
+import { type Change, type Target, update } from "./update";
 import { Values } from "./values";
 import { addCacheStep } from "./warm-up/steps";
 
@@ -190,13 +190,13 @@ export class Cache<T = unknown> {
 
   /** Restarts the expiry of an entry. Returns false if there is no entry. */
   async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
-    return touch(this.#target(key, options));
+    return this.#target(key, options).apply({ tag: "touch" }).tag === "done";
   }
 
   /** Stores a value if the entry is missing, and returns whether it did. */
   async setIfAbsent(key: string, value: T, options: WriteOptions = {}): Promise<boolean> {
     const encoded = this.#values.writeGiven(value);
-    const isStored = setIfAbsent(this.#target(key, options), encoded.cbor);
+    const isStored = this.#target(key, options).apply({ tag: "set-if-absent", val: encoded.cbor }).tag === "done";
     if (isStored) this.#values.warnOf(encoded);
     return isStored;
   }
@@ -263,8 +263,8 @@ export class Cache<T = unknown> {
   #target(key: string, options: WriteOptions): Target {
     const given = { expire: expireOf(options), tags: checkTexts(options.tags, "tag") };
     return {
-      revise: () => this.#call((cache) => cache.revise?.(checkText(key, "key"), { content: contentOf(options) }) ?? refuseOldWorld()),
-      apply: (operation) => this.#call((cache) => cache.apply?.(checkText(key, "key"), operation, { ...given, content: contentOf(options) })),
+      revise: () => this.#call((cache) => cache.revise(checkText(key, "key"), { content: contentOf(options) })),
+      apply: (operation) => this.#call((cache) => cache.apply(checkText(key, "key"), operation, { ...given, content: contentOf(options) })),
       options: given,
     };
   }

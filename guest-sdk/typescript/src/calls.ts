@@ -2,11 +2,11 @@
 
 import { noteProgress } from "./background";
 import { BellwetherError, CorruptError, DeniedError, InvalidError, LimitError, NotHeldError, StageError, UnavailableError } from "./errors";
-import type { Expiry, Failure, Result, Stage, ValueForm, Wait } from "./host";
+import type { Failure, Result, Wait } from "./host";
 import { isWellFormed } from "./text";
 
 /** The longest duration. */
-export const ENDLESS = 2n ** 64n - 1n;
+const ENDLESS = 2n ** 64n - 1n;
 
 const ERRORS = {
   invalid: InvalidError,
@@ -77,14 +77,6 @@ export function invalid(text: string): InvalidError {
   return new InvalidError(`invalid: ${text}`);
 }
 
-/** For the calls that came after 1.0.0. The remedy names the version that `bellwether wit` writes. */
-export function refuseOldWorld(calls = "updates and rate limiters", since = "1.1.0"): never {
-  throw invalid(
-    `${calls} need version ${since} of the contract or later: change the world to \`include bellwether:sync/imports@1.3.0;\`, ` +
-      "run `bellwether wit DIR`, replace `wit/deps/sync` with `DIR/sync`, and use the `bundle.mjs` of a new project",
-  );
-}
-
 /** A key or a name for the host. Other values and halves of surrogate pairs have no bytes of their own, so two could be the same key. */
 export function checkText(text: string, what: string): string {
   if (typeof text !== "string") throw invalid(`the ${what} has the type ${typeof text}: give a string`);
@@ -110,15 +102,4 @@ export function optionalMilliseconds(duration: number | undefined, what: string)
 export function waitFor(time: number): Wait {
   if (time <= 0) return { tag: "none" };
   return time === Infinity ? { tag: "forever" } : { tag: "up-to", val: milliseconds(time, "wait") };
-}
-
-/** The values of a cache, as far as its own options tell. */
-export function valueFormOf(serializer: Stage): ValueForm {
-  if (serializer.tag === "none") return "bytes";
-  return serializer.tag === "named" && serializer.val === "json" ? "json" : "any";
-}
-
-/** The time of a wait or an expiry, if its case has one. */
-export function timeOf(variant: Wait | Expiry): bigint | undefined {
-  return "val" in variant ? variant.val : undefined;
 }

@@ -33,8 +33,9 @@ export const TAG = { date: DATE_TAG, bignum: 2, negativeBignum: 3, arrayBuffer: 
 export const SHARED_TAGS = [TAG.date, TAG.set, TAG.bignum, TAG.negativeBignum];
 
 /**
- * The start of version 1 of the exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows. Older readers fail on it, where
- * they would otherwise return its tags: those in TypeScript and Rust on the simple value, and Python on the reference to no shared value.
+ * The start of version 1 of the exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows. A reader that does not know
+ * the form fails on it, where it would otherwise return its tags: in TypeScript and Rust on the simple value, and in Python on the reference
+ * to no shared value.
  */
 export const EXACT = Uint8Array.of(0x85, 0xe0, 0xd8, 0x1d, 0x00, 0x6a, ...Array.from("typescript", (letter) => letter.charCodeAt(0)), 0x01);
 

@@ -165,7 +165,7 @@ function halfOf(single: number): number | undefined {
   if (exponent === 128) return fraction === 0 ? sign | 0x7c00 : 0x7e00;
   if (exponent > 15 || (fraction & 0x1fff) !== 0) return undefined;
   if (exponent >= -14) return sign | ((exponent + 15) << 10) | (fraction >> 13);
-  // Of the subnormal numbers, released versions shorten only powers of two. Other bytes would give a content another entry.
+  // Of the subnormal numbers, only powers of two are shortened. Other bytes would give a content another entry.
   if (fraction !== 0) return undefined;
   if (exponent === -127) return sign;
   return exponent >= -24 ? sign | (1 << (exponent + 24)) : undefined;

@@ -4,7 +4,7 @@ import { Float, Tagged, ownBytes } from "./cbor";
 import { isSameBytes } from "./cbor-items";
 import { crc32 } from "./crc32";
 import { isAnnotation, privateReaders } from "./private-fields";
-import { isShared } from "./shared-tags";
+import { sharedTagOf } from "./shared-tags";
 import { isWellFormed } from "./text";
 
 type Parts = Record<string, unknown>;
@@ -67,7 +67,10 @@ export function isSameData(first: unknown, second: unknown): boolean {
 export function conflictOf(given: unknown, read: unknown): "data" | "class" | undefined {
   if (isPlainData(given) && isPlainData(read)) return conflictOfParts(given, read, false);
   // A tag can be read as the type that it stands for.
-  if (given instanceof Tagged && !isShared(given)) return read instanceof Tagged ? conflictOf(given.value, read.value) : undefined;
+  if (given instanceof Tagged) {
+    const tagged = taggedOf(read);
+    return tagged && conflictOf(given.value, tagged.value);
+  }
   if (isInstance(given) && isInstance(read) && !(read instanceof (Object.getPrototypeOf(given) as object).constructor)) return "class";
   const [a, b] = [dataOf(given), dataOf(read)];
   if (!isObject(a) || !isObject(b) || a instanceof Uint8Array) return isSameLeaf(a, b) ? undefined : "data";
@@ -95,7 +98,8 @@ export function keepsTypes(given: unknown, read: unknown): boolean {
   if (typeof given === "string") return isWellFormed(given) || given === read;
   if (typeof given === "bigint" || given === undefined) return typeof read === typeof given;
   if (typeof given !== "object" || given === null || given instanceof Float) return true;
-  if (given instanceof Tagged && read instanceof Tagged) return keepsTypes(given.value, read.value);
+  const [givenTag, readTag] = [taggedOf(given), taggedOf(read)];
+  if (givenTag && readTag) return keepsTypes(givenTag.value, readTag.value);
   const prototype: unknown = Object.getPrototypeOf(given);
   const isPlain = prototype === null || prototype === Object.prototype;
   if (typeof read !== "object" || read === null) return isPlain;
@@ -104,7 +108,7 @@ export function keepsTypes(given: unknown, read: unknown): boolean {
   if (!isPlain && prototype !== Array.prototype && !keepsPrivateData(given, read)) return false;
   if (Array.isArray(given) && Object.keys(given).length < given.length) return false;
   if ((given instanceof Map || given instanceof Set) && !keepsTypes([...given], [...(read as Iterable<unknown>)])) return false;
-  return (isShared(given) ? Object.keys(given) : Reflect.ownKeys(given)).every((key) => {
+  return Reflect.ownKeys(given).every((key) => {
     const part: unknown = Reflect.get(given, key);
     if (Object.hasOwn(read, key)) return (isPlain && part === undefined) || keepsTypes(part, Reflect.get(read, key));
     if (isAnnotation(given, key)) return true;
@@ -124,6 +128,12 @@ export function typedArraysOf(value: unknown, seen = new Set<object>()): string[
   }
   const parts: unknown[] = value instanceof Map || value instanceof Set ? [...value] : Object.values(value);
   return parts.flatMap((part) => typedArraysOf(part, seen));
+}
+
+/** A `Tagged` itself, or the one from which a date or a set was read. */
+function taggedOf(value: unknown): Tagged | undefined {
+  if (value instanceof Tagged) return value;
+  return isObject(value) ? sharedTagOf(value) : undefined;
 }
 
 function keepsPrivateData(given: object, read: object): boolean {

@@ -1,7 +1,7 @@
 // The host of a component.
 
-// The engine cannot find out which imports a world has, so the bundler chooses the version, by the conditions in `package.json`.
-import { contract } from "#contract";
+import { Cache, Vacancy } from "bellwether:sync/cache@1.3.0";
+import { Lock } from "bellwether:sync/lock@1.3.0";
 
 import { howToSet, readSetting } from "./engine/settings";
 import type { Host } from "./host";
@@ -10,7 +10,9 @@ import { pause } from "./instance";
 let current: readonly object[] | undefined;
 
 export const host: Host = {
-  ...contract,
+  Cache,
+  Vacancy,
+  Lock,
   now: () => performance.now(),
   sleep: pause,
   passesNegatives: () => Symbol.for("bellwether.repairedBindings") in globalThis,

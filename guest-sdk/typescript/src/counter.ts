@@ -18,13 +18,12 @@ export function increment(target: Target, by: number | bigint, form: () => Value
   return isSafe(sum) ? Number(sum) : refuseUnsafe(sum, !takeBack(target, BigInt(by), form));
 }
 
+/** For bindings that cannot pass a negative `s64`. A commit of the sum has the same effect as an increment. */
 function commitSum(target: Target, by: number | bigint, form: () => ValueForm): bigint {
-  const { sum = 0n } = commit(target, (stored): Step & { sum?: bigint } => {
+  const { sum } = commit(target, (stored): Step & { sum: bigint } => {
     // Checked before the write, so that the error changes nothing. What is no counter is refused later.
     const count = typeof by === "number" && stored !== undefined ? countOf(stored, form) : undefined;
     if (count !== undefined && !isSafe(count + BigInt(by))) refuseUnsafe(count + BigInt(by), false);
-    if (by >= 0) return { change: { tag: "increment", val: BigInt(by) } };
-    // The bindings may not pass a negative `s64`. A commit of the sum has the same effect.
     const { sum, cbor } = call(() => add(stored, BigInt(by), form()));
     return { sum, change: { tag: "set", val: cbor }, options: stored && { tags: target.options.tags } };
   });

@@ -5,7 +5,7 @@ import { type Writer, createWriter } from "./cbor-writer";
 import { EncodeError } from "./errors";
 import { hasPrivateFields, isAnnotation, privateReaders } from "./private-fields";
 import { OBJECT_TAG } from "./python-form";
-import { isShared, textOfDate, timeOfText } from "./shared-tags";
+import { sharedTagOf, textOfDate, timeOfText } from "./shared-tags";
 import { textOf } from "./text";
 
 /**
@@ -27,7 +27,7 @@ export interface Encoded {
   lostNumbers: string | undefined;
   /** Whether a `Tagged` of a date, a set or a large integer is in the exact form, from which it is read as only that type. */
   losesTagged: boolean;
-  /** The first large integer, or date or set that the program has made. Released readers would take its plain form for a `Tagged`. */
+  /** The first large integer, or date or set that the program has made. The readers of a plain entry may not expect its tag. */
   ownTag: string | undefined;
   /** Whether it has a date or a set that was read from the plain form, so that its readers know such tags. */
   hasSharedTag: boolean;
@@ -137,7 +137,9 @@ class Encoder {
   #otherObject(value: object, prototype: object | null, depth: number): void {
     this.notes.isPlainData = false;
     if (value instanceof Float) return this.#writer.float(value.valueOf());
-    if (value instanceof Tagged) return isShared(value) ? this.#sharedTag(value, depth) : this.#givenTag(value, depth);
+    if (value instanceof Tagged) return this.#givenTag(value, depth);
+    const shared = sharedTagOf(value);
+    if (shared !== undefined) return this.#sharedTag(value, shared, depth);
     if (value instanceof Simple && this.#purpose === "item") return void this.#writer.head(MAJOR.simple, value.value);
     // Objects of the bindings belong to another realm, so types are known by their names.
     const type = Object.prototype.toString.call(value).slice(8, -1);
@@ -283,9 +285,9 @@ class Encoder {
     this.#refuse("a Date that is invalid, or not of the years 0 to 9999", "give null or a number");
   }
 
-  #sharedTag(shared: Tagged, depth: number): void {
+  #sharedTag(object: object, shared: Tagged, depth: number): void {
     this.notes.hasSharedTag = true;
-    this.#checkKeys(shared, 2);
+    this.#checkKeys(object, 0);
     return this.#tagged(shared.tag, shared.value ?? this.#refuseDate(), depth);
   }
 

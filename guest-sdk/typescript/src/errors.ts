@@ -6,11 +6,6 @@ export abstract class BellwetherError extends Error {
   readonly transient: boolean = false;
   /** Whether the store may have carried out the request all the same. */
   readonly mayHaveHappened: boolean = false;
-
-  /** @deprecated Use `transient`. */
-  get isTransient(): boolean {
-    return this.transient;
-  }
 }
 
 /** The call can never work as it was made: a malformed name, option, key or value. */

@@ -1,6 +1,6 @@
 // Functions that a component exports.
 
-// The bundle.mjs of early projects adds no repairs to a plugin or a program.
+// A build without `bundleOptions` adds no repairs, and the engine alone can get the keys of HMAC wrong.
 import "./engine/crypto";
 
 import { beginWork, finishWork } from "./background";

@@ -2,13 +2,10 @@
 
 type Bytes = Uint8Array;
 
-export interface Contract {
+export interface Host {
   Cache: { open(name: string, options: CacheOptions): Cache };
   Vacancy: { fill(values: [Vacancy, Bytes][], options: FillOptions): Result<Filling>[] };
   Lock: { open(target: Target, options: LockOptions): Lock };
-}
-
-export interface Host extends Contract {
   /** The time in milliseconds, for deadlines. */
   now(): number;
   sleep(time: number): Promise<void>;
@@ -86,12 +83,9 @@ export interface Cache extends Disposable {
   deletePattern(pattern: string): bigint;
   clear(): bigint;
   invalidateTag(tag: string): boolean;
-  // Worlds before 1.1.0 lack these two.
-  revise?(key: string, options: EntryOptions): [Bytes | undefined, Revision];
-  take?(key: string, cost: number, options: { rate?: Rate }): Decision;
-  // Worlds before 1.2.0 lack these two.
-  apply?(key: string, operation: Operation, options: EntryOptions & FillOptions): Applied;
-  limit?(key: string, action: LimitAction, options: { rate?: Rate }): LimitOutcome;
+  revise(key: string, options: EntryOptions): [Bytes | undefined, Revision];
+  apply(key: string, operation: Operation, options: EntryOptions & FillOptions): Applied;
+  limit(key: string, action: LimitAction, options: { rate?: Rate }): LimitOutcome;
 }
 
 export type Operation = { tag: "touch" } | { tag: "increment"; val: bigint } | { tag: "set-if-absent"; val: Bytes };
@@ -104,8 +98,7 @@ export type CommitOutcome = { tag: "done" } | { tag: "sum"; val: bigint } | { ta
 
 export interface Revision extends Disposable {
   commit(change: Change, options: FillOptions): CommitOutcome;
-  // Worlds before 1.3.0 lack this.
-  requireHeld?(guard: Guard): void;
+  requireHeld(guard: Guard): void;
 }
 
 export interface Rate {

@@ -257,7 +257,7 @@ function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[]
   const terms = termsOf(entry);
   const fills = flights.map((flight, at): Fill<T> => ({ flight, computed: computed[at] as T }));
   const unfit = fill(fills, (value) => request.values.writeComputed(value), terms);
-  // The host does not know what a serializer of the platform's own can store, and 0.2.1 tells nothing of any.
+  // The host does not know what a serializer of the platform's own can store.
   const exact = unfit.filter(({ written }) => written?.isExact);
   const plain = exact.map((first) => ({ ...first, first }));
   fill(plain, (value) => request.values.writePlain(value), terms);

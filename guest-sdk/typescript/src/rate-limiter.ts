@@ -3,7 +3,7 @@
 import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
-import { call, checkText, invalid, milliseconds, refuseOldWorld } from "./calls";
+import { call, checkText, invalid, milliseconds } from "./calls";
 import type * as wit from "./host";
 import { addLimiterStep } from "./warm-up/steps";
 
@@ -21,11 +21,8 @@ export interface Decision {
   remaining: number;
   /** The milliseconds until the key has the units for this cost, rounded up. 0 if the call is allowed. */
   retryAfter: number;
-  /**
-   * The milliseconds after the call until the key has its full capacity, rounded up; `undefined` in a world of 1.1.0. It is not enumerable,
-   * so JSON and `{ ...decision }` leave it out.
-   */
-  fullAfter?: number;
+  /** The milliseconds after the call until the key has its full capacity, rounded up. */
+  fullAfter: number;
 }
 
 const DEFAULT = { tag: "default" } as const;
@@ -60,22 +57,13 @@ export class RateLimiter {
   #limit(key: string, action: wit.LimitAction): Decision {
     const [name, options] = [checkText(this.name, "name of a rate limiter"), { rate: this.#rate }];
     checkText(key, "key");
-    return call(() => {
-      const cache = cacheHandle(`limiter ${name}`, () => host.Cache.open(name, OPTIONS));
-      const outcome = cache.limit?.(key, action, options);
-      if (outcome !== undefined) return convertDecision(outcome.decision, Number(outcome.fullAfter));
-      if (action.tag !== "take") refuseOldWorld("`peek` and `reset`", "1.2.0");
-      return convertDecision(cache.take?.(key, action.val, options) ?? refuseOldWorld(), undefined);
-    });
+    const open = () => host.Cache.open(name, OPTIONS);
+    const { decision, fullAfter } = call(() => cacheHandle(`limiter ${name}`, open).limit(key, action, options));
+    return { allowed: decision.allowed, remaining: decision.remaining, retryAfter: Number(decision.retryAfter), fullAfter: Number(fullAfter) };
   }
 }
 
 addLimiterStep(RateLimiter);
-
-function convertDecision({ allowed, remaining, retryAfter }: wit.Decision, fullAfter: number | undefined): Decision {
-  // Released programs compare whole decisions and send them as JSON, so those have three enumerable properties.
-  return Object.defineProperty({ allowed, remaining, retryAfter: Number(retryAfter) }, "fullAfter", { value: fullAfter, writable: true });
-}
 
 export function convertRate({ count, period, capacity = count }: Rate): wit.Rate {
   return { count: units(count, "count"), period: milliseconds(period, "period"), capacity: units(capacity, "capacity") };

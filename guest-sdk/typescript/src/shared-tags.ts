@@ -1,6 +1,4 @@
 // The dates and sets that are read from the plain form, and that are written back as they came.
-//
-// Released versions read them as `Tagged`. For the code that expects this, such a `Date` or `Set` also passes for one.
 
 import { Tagged } from "cborg";
 
@@ -10,18 +8,12 @@ export const SET_TAG = 258;
 /** RFC 3339. */
 const DATE = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
 
-const shared = new WeakSet<object>();
+/** For each of them, what it is written as now. */
+const shared = new WeakMap<object, () => Tagged>();
 
-Object.defineProperty(Tagged, Symbol.hasInstance, {
-  configurable: true,
-  value(this: typeof Tagged, given: object) {
-    return Object.prototype.isPrototypeOf.call(this.prototype, given) || (this === Tagged && shared.has(given));
-  },
-});
-
-/** Whether it was read from the plain form. */
-export function isShared(value: object): boolean {
-  return shared.has(value);
+/** The tag and the content of a date or a set that was read from the plain form. An invalid date has the content `undefined`. */
+export function sharedTagOf(value: object): Tagged | undefined {
+  return shared.get(value)?.();
 }
 
 /** `undefined` for a date that is invalid, or whose year has more than four digits. */
@@ -39,37 +31,18 @@ export function timeOfText(text: unknown): number {
 }
 
 /** Until its time is changed, the date keeps its text, which also has microseconds and an offset. */
-export function sharedDate(text: unknown, time: number): Date {
+export function sharedDate(text: string, time: number): Date {
   const date = new Date(time);
-  const get = () => (Object.is(date.getTime(), time) ? text : textOfDate(date));
-  return share(date, DATE_TAG, get, (given) => (time = date.setTime(timeOfText((text = given)))));
+  shared.set(date, () => new Tagged(DATE_TAG, date.getTime() === time ? text : textOfDate(date)));
+  return date;
 }
 
-/** Code can change either the set or the array that is its `value`. */
+/** Until its members are changed, the set keeps its items. Some can be equal only in JavaScript. */
 export function sharedSet(items: unknown[]): Set<unknown> {
   const set = new Set(items);
-  let [knownItems, knownMembers] = [[...items], [...set]];
-  const get = () => {
-    if (!isSame(items, knownItems)) {
-      const [before, now] = [new Set(knownItems), new Set(items)];
-      for (const item of before) if (!now.has(item)) set.delete(item);
-      for (const item of now) if (!before.has(item)) set.add(item);
-      if (set.size !== now.size || !items.every((item) => set.has(item))) items = [...set];
-    } else if (isSame([...set], knownMembers)) {
-      return items;
-    } else {
-      items = [...set];
-    }
-    [knownItems, knownMembers] = [[...items], [...set]];
-    return items;
-  };
-  return share(set, SET_TAG, get, (given) => ((items = given as unknown[]), get()));
-}
-
-function share<T extends object>(object: T, tag: number, get: () => unknown, set: (value: unknown) => unknown): T {
-  shared.add(object);
-  // They are not enumerable, so the object still equals an ordinary one.
-  return Object.defineProperties(object, { tag: { value: tag }, value: { get, set } });
+  const members = [...set];
+  shared.set(set, () => new Tagged(SET_TAG, isSame([...set], members) ? items : [...set]));
+  return set;
 }
 
 function isSame(a: unknown[], b: unknown[]): boolean {

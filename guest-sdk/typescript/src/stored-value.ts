@@ -102,7 +102,7 @@ export class StoredValue<T> {
       const isAsGiven = whole?.isAsGiven && !this.#values.hasParse;
       return { ...(whole ?? { ...plain, change: undefined }), cbor, isExact, value, isAsGiven };
     }
-    // Integers stay plain for `increment` and for older readers. A missing entry is a counter at 0.
+    // Integers stay plain for `increment` and for other readers. A missing entry is a counter at 0.
     return !isExact && isSame(expected, value, this.#cbor ? decode(this.#cbor) : 0) ? { ...plain, cbor, isExact, value } : undefined;
   }
 
@@ -186,7 +186,7 @@ export class StoredValue<T> {
     const wasExact = hasExactForm(entry) && !isAlwaysPlain;
     const stored = wasExact ? entry.subarray(EXACT.length) : plainFormOf(entry);
     if (!wasExact) {
-      // Older readers would take the first date or set of a value for a `Tagged`.
+      // The readers of a plain entry without dates and sets may not expect their tags.
       const fits = ({ cbor }: Merged) => whole?.isExact === false || holdsSharedTag(entry) || !holdsSharedTag(cbor);
       yield { start: NO_MARK, stored, before, after, edits, fits };
     }

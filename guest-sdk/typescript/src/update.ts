@@ -6,7 +6,7 @@ import { call, invalid, optionalMilliseconds } from "./calls";
 import { encodeValue } from "./cbor";
 import { isInteger } from "./cbor-items";
 import { conflictOf } from "./comparison";
-import { BellwetherError, EncodeError, StageError } from "./errors";
+import { EncodeError, StageError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
 import { StoredValue, type Updated } from "./stored-value";
@@ -25,8 +25,7 @@ export type Change<T> = T | typeof KEEP | typeof DELETE;
 /** The entry that a call changes. */
 export interface Target {
   revise(): [Uint8Array | undefined, wit.Revision];
-  /** `undefined` if the world has no such call. */
-  apply(operation: wit.Operation): wit.Applied | undefined;
+  apply(operation: wit.Operation): wit.Applied;
   readonly options: wit.FillOptions;
 }
 
@@ -57,7 +56,7 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
     checkResult(result, stored);
     const written = result === KEEP || result === DELETE ? undefined : old.replace(result);
     const options = written && expireOf && { ...target.options, expire: optionalMilliseconds(expireOf(written.value), "expire") };
-    if (guard !== undefined) requireHeld(revision, Guard.handleOf(guard));
+    if (guard !== undefined) revision.requireHeld(Guard.handleOf(guard));
     if (written === undefined) return { result, change: { tag: result === KEEP ? "keep" : "delete" } };
     sent = written;
     // If `parse` changes data, the caller gets what readers get, as from a computation.
@@ -81,31 +80,14 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
   return last.result;
 }
 
-/** Returns whether the entry exists. */
-export function touch(target: Target): boolean {
-  const applied = target.apply({ tag: "touch" });
-  if (applied !== undefined) return applied.tag === "done";
-  return commit(target, (stored) => ({ change: { tag: "touch" } as const, exists: stored !== undefined })).exists;
-}
-
-/** Returns whether it has stored the value. */
-export function setIfAbsent(target: Target, cbor: Uint8Array): boolean {
-  const applied = target.apply({ tag: "set-if-absent", val: cbor });
-  if (applied !== undefined) return applied.tag === "done";
-  return commit(target, (stored): Step => ({ change: stored ? { tag: "keep" } : { tag: "set", val: cbor } })).change.tag === "set";
-}
-
 /** Commits a change, and decides again after each conflict. Returns the last decision. The host has the pauses and the deadline. */
-export function commit<D extends Step>(
-  target: Target,
-  decide: (stored: Uint8Array | undefined, revision: wit.Revision) => D,
-): D & { sum?: bigint } {
+export function commit<D extends Step>(target: Target, decide: (stored: Uint8Array | undefined, revision: wit.Revision) => D): D {
   const [first, revision] = target.revise();
   try {
     for (let stored = first; ; ) {
       const decision = decide(stored, revision);
       const outcome = call(() => revision.commit(decision.change, decision.options ?? target.options));
-      if (outcome.tag !== "conflict") return outcome.tag === "sum" ? { ...decision, sum: outcome.val } : decision;
+      if (outcome.tag !== "conflict") return decision;
       stored = outcome.val;
     }
   } finally {
@@ -127,17 +109,5 @@ function checkResult(result: unknown, stored: Uint8Array | undefined): void {
   }
   if (isInteger(stored) && Number.isInteger(result) && !Number.isSafeInteger(result)) {
     throw new EncodeError(`an integer would become the number ${Number(result)}, which may be rounded: return a bigint, or a \`Float\``);
-  }
-}
-
-/** Has the commit check the lock. In an earlier world, that takes a request of its own. */
-function requireHeld(revision: wit.Revision, guard: wit.Guard): void {
-  try {
-    if (revision.requireHeld) revision.requireHeld(guard);
-    else call(() => guard.remaining());
-  } catch (error) {
-    // The caller takes the flag to be about its write, which was not sent.
-    if (error instanceof BellwetherError) Object.assign(error, { mayHaveHappened: false });
-    throw error;
   }
 }

@@ -1,6 +1,6 @@
 // Chooses the form in which a value is stored.
 //
-// The plain form is the one that all languages and released versions share. The exact form is for values that the plain one would change.
+// The plain form is the one that all languages share. The exact form is for values that the plain one would change.
 
 import { orUndefined } from "./calls";
 import { type DateTexts, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, resemblesExactForm } from "./cbor";
@@ -67,7 +67,7 @@ export class Values<T> {
   }
 
   /**
-   * For `set`, which does not know the language of the readers: the form of released versions, unless that loses data. An update also gives
+   * For `set`, which does not know the language of the readers: the plain form, unless that loses data. An update also gives
    * the value that it replaces, and the dates in it.
    */
   writeGiven(value: unknown, replaced?: Uint8Array, dates?: DateTexts): Encoded {
@@ -96,7 +96,7 @@ export class Values<T> {
     try {
       exact = encodeValue(value, "exact", dates);
     } catch (error) {
-      // A `Tagged` with the tag of a type has no exact form, and released versions have stored it.
+      // A `Tagged` with the tag of a type has no exact form, but its plain form keeps the tag.
       if (plain === undefined) throw error;
       return plain;
     }
@@ -234,7 +234,7 @@ export class Values<T> {
     }
   }
 
-  /** A `parse` may expect the bytes of typed arrays, as released versions gave them. */
+  /** A `parse` may expect the bytes of typed arrays, as it gets them from plain entries. */
   #prefersNumbers(given: unknown, exact: Encoded, plain: Encoded): boolean {
     return this.#parse === undefined || this.#restoresNumbers(given, exact) || (this.#comesBack(given, exact) && !this.#comesBack(given, plain));
   }

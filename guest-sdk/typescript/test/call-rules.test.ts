@@ -41,7 +41,7 @@ test("update refuses an async function", async () => {
 test("peek and a cost of zero take nothing, and a cost is below 2^31", async () => {
   const logins = new RateLimiter("logins", { count: 1, period: 60_000 });
   assert.deepEqual((await logins.peek("ann")).remaining, 1);
-  assert.deepEqual({ ...(await logins.take("ann")) }, { allowed: true, remaining: 0, retryAfter: 0 });
+  assert.deepEqual(await logins.take("ann"), { allowed: true, remaining: 0, retryAfter: 0, fullAfter: 60_000 });
   assert.deepEqual((await logins.take("ann", 0)).allowed, true);
   await assert.rejects(logins.take("ann", 2 ** 31), { name: "InvalidError" });
 });

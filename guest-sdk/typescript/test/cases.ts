@@ -2,6 +2,7 @@
 
 import { Buffer } from "node:buffer";
 
+import { decodeItem, encodeItem } from "../src/cbor";
 import * as sdk from "../src/index";
 import { Cache, Lock, MultiLock, RwLock, Semaphore, withLock, withPermit, withReadLock, withWriteLock } from "../src/index";
 import { equal, rejects } from "./assert";
@@ -160,7 +161,8 @@ export const CASES: Record<string, Case> = {
     await cache.set("key", new sdk.Tagged(0, text));
     await cache.set("key", await cache.get("key"));
     const read = await cache.get("key");
-    equal([read, read instanceof sdk.Tagged && read.value], [new Date("2026-01-02T02:04:00.123Z"), text]);
+    equal([read, read instanceof sdk.Tagged], [new Date("2026-01-02T02:04:00.123Z"), false]);
+    equal(decodeItem(encodeItem(read)), new sdk.Tagged(0, text));
   },
 
   async "string in place of a list is refused"(name) {

@@ -5,13 +5,13 @@ import { beforeEach, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { runInNewContext } from "node:vm";
 
+import * as cborg from "cborg";
 import fc from "fast-check";
 
-import { encodeContent } from "../src/cbor";
+import { decode, encodeContent, hasExactForm } from "../src/cbor";
 import { Cache, Float, Tagged } from "../src/index";
 import { store } from "../src/memory/store";
 import { reset } from "../src/testing";
-import * as released from "./released-cbor";
 
 fc.configureGlobal({ seed: 1, numRuns: 500 });
 beforeEach(reset);
@@ -28,6 +28,16 @@ const typedArray = fc.oneof(
 );
 const bytes = fc.oneof(typedArray, typedArray.map((array) => array.subarray(1)), typedArray.map((array) => array.buffer));
 const leaf = fc.oneof(fc.constant(null), fc.boolean(), fc.maxSafeInteger(), fc.double(), fc.float(), integer, text, date, bytes);
+
+/** cborg is the reference for contents and for the plain form. It refuses dates, sets and bigints of over 64 bits. */
+const SORTED: cborg.EncodeOptions = {
+  ignoreUndefinedProperties: true,
+  typeEncoders: {
+    undefined: () => new cborg.Token(cborg.Type.null, null),
+    number: (value: number) => (Object.is(value, -0) ? new cborg.Token(cborg.Type.float, value) : null),
+  },
+};
+const plainForm = (value: unknown) => cborg.encode(value, { ...SORTED, mapSorter: undefined });
 
 /** Values of the given leaves, in all kinds of containers. */
 function valuesOf(leaves: fc.Arbitrary<unknown>, keys = text, maxDepth = 3): fc.Arbitrary<unknown> {
@@ -150,21 +160,20 @@ test("update refuses what has no form or loses data, and stores the rest as `set
     const update = cache.update("key", () => [odd]);
     const isRefused = REFUSED.includes(row) || odd instanceof Account || typeof odd === "string";
     await (isRefused ? assert.rejects(update, (error: Error) => error.name === "EncodeError" && error.message.includes(words)) : update);
-    assert.equal(hex(storedBytes()), hex(released.encode(isRefused ? [] : [odd])), words);
+    assert.equal(hex(storedBytes()), hex(plainForm(isRefused ? [] : [odd])), words);
   }
 });
 
-test("released reader gets the value that it got before, or an error", () =>
+test("computed value has the plain form or the exact one", () =>
   fc.assert(
     fc.asyncProperty(valuesOf(leaf), async (value) => {
       reset();
       await new Cache("values").getOrCompute("key", () => value);
-      const [before, now] = [outcomeOf(() => released.encode(value)), storedBytes()];
-      if (before === undefined || hex(before) !== hex(now)) assert.throws(() => released.decode(now), { name: "DecodeError" });
+      if (!hasExactForm(storedBytes())) assert.equal(hex(storedBytes()), hex(plainForm(value)));
     }),
   ));
 
-/** Whether released versions have turned numbers in it into bytes. */
+/** Whether the plain form turns numbers in it into bytes. */
 function hasNumbers(value: unknown): boolean {
   if (ArrayBuffer.isView(value)) return ![Uint8Array, Uint8ClampedArray, DataView].some((type) => value instanceof type);
   return typeof value === "object" && value !== null && (value instanceof Map ? [...value] : Object.values(value)).some(hasNumbers);
@@ -172,31 +181,31 @@ function hasNumbers(value: unknown): boolean {
 
 const CHANGED_VALUES = [...CHANGED, ...CHANGED_AS_VALUES].map(([value]) => value);
 
-test("`set` and `get` do what released versions did, and keep the values that those refused or lost", async (t) => {
+test("`set` stores the plain form, except for dates, sets, large bigints and typed arrays", async (t) => {
   t.mock.method(console, "warn", () => undefined);
   await assert.rejects(new Cache("values").set("key", new Account()), /private fields would be lost/);
   const odd = fc.constantFrom(...CHANGED_VALUES.filter((value) => !(value instanceof Account)));
   const property = fc.asyncProperty(fc.oneof(valuesOf(leaf), fc.array(odd)), async (value) => {
     reset();
-    const [cache, before] = [new Cache("values"), hasNumbers(value) ? undefined : outcomeOf(() => released.encode(value))];
+    const [cache, plain] = [new Cache("values"), hasNumbers(value) ? undefined : outcomeOf(() => plainForm(value))];
     await cache.set("key", value);
-    if (before === undefined) assert.throws(() => released.decode(storedBytes()), { name: "DecodeError" });
-    else assert.equal(hex(storedBytes()), hex(before));
-    assert.deepEqual(await cache.get("key"), before === undefined ? value : released.decode(new Uint8Array(before)));
+    if (plain === undefined) assert.ok(hasExactForm(storedBytes()));
+    else assert.equal(hex(storedBytes()), hex(plain));
+    assert.deepEqual(await cache.get("key"), plain === undefined ? value : decode(plain));
   });
   return fc.assert(property);
 });
 
-test("option `plain` stores all that released versions stored, with their bytes", () => {
+test("option `plain` stores the plain form of every value that has one", () => {
   const odd = fc.constantFrom(...CHANGED_VALUES, new Tagged(258, []), new Tagged(2, Uint8Array.of(1)));
   const property = fc.asyncProperty(fc.oneof(valuesOf(leaf), fc.array(odd)), async (value) => {
     reset();
-    const [cache, before] = [new Cache("values", { plain: true }), outcomeOf(() => hex(released.encode(value)))];
-    fc.pre(before !== undefined);
+    const [cache, plain] = [new Cache("values", { plain: true }), outcomeOf(() => hex(plainForm(value)))];
+    fc.pre(plain !== undefined);
     assert.deepEqual(await cache.getOrCompute("key", () => value), await cache.get("key"));
-    assert.equal(hex(storedBytes()), before);
+    assert.equal(hex(storedBytes()), plain);
     await cache.set("key", value);
-    assert.equal(hex(storedBytes()), before);
+    assert.equal(hex(storedBytes()), plain);
   });
   return fc.assert(property);
 });
@@ -238,7 +247,7 @@ test("content does not depend on the order of keys", () => {
   fc.assert(fc.property(fc.uniqueArray(text), (keys) => assert.deepEqual(contentOf(keys), contentOf([...keys].reverse()))));
 });
 
-test("content has the bytes that released versions gave it", () => {
+test("content has the bytes that cborg gives it", () => {
   const binary = fc.uint8Array().chain((array) => fc.constantFrom<unknown>(array, array.buffer, Buffer.from(array), new DataView(array.buffer)));
   const plain = fc.letrec((tie) => {
     const item = fc.option(tie("value"), { nil: undefined });
@@ -251,7 +260,7 @@ test("content has the bytes that released versions gave it", () => {
     );
     return { value };
   }).value;
-  fc.assert(fc.property(plain, (value) => assert.equal(hex(encodeContent(value)), hex(released.encodeContent(value)))));
+  fc.assert(fc.property(plain, (value) => assert.equal(hex(encodeContent(value)), hex(cborg.encode(value, SORTED)))));
   assert.equal(hex(encodeContent([7n, new Float(1), -0, Buffer.of(1), new Tagged(258, [])])), "8507f93c00f980004101d9010280");
 });
 
@@ -272,7 +281,7 @@ test("other values and contents are refused, with their place and their type", a
   const cache = new Cache("values");
   const onlyAsValues: typeof REFUSED = [...CHANGED_AS_VALUES, [new Tagged(258, []), "the tag 258"]];
   for (const [odd, words] of [...REFUSED, ...CHANGED, ...onlyAsValues]) {
-    // With a `Date`, `set` has no released form to keep.
+    // With a `Date`, `set` cannot fall back to the plain form.
     const value = { rows: [odd], when: new Date(0) };
     const isNamed = (error: Error) => error.name === "EncodeError" && error.message.includes(words);
     await assert.rejects(cache.set("key", value), isNamed, words);
@@ -299,7 +308,7 @@ test("`parse` that does not restore a value does not change it", async (t) => {
   assert.deepEqual([await cache.getOrCompute("key", () => rich), await cache.get("key")], [rich, rich]);
 });
 
-test("`parse` that restores a value keeps its released bytes", async () => {
+test("`parse` that restores a value keeps its plain form", async () => {
   const stock = { items: new Map([["apple", 3]]), internal: 1 };
   const cases: [unknown, (value: never) => unknown, unknown][] = [
     [stock, ({ items }: typeof stock) => ({ items: new Map(Object.entries(items)) }), { items: stock.items }],
@@ -309,7 +318,7 @@ test("`parse` that restores a value keeps its released bytes", async () => {
   for (const [value, parse, expected] of cases) {
     reset();
     assert.deepEqual(await new Cache("values", { parse: (read) => parse(read as never) }).getOrCompute("key", () => value), expected);
-    assert.equal(hex(storedBytes()), hex(released.encode(value)));
+    assert.equal(hex(storedBytes()), hex(plainForm(value)));
   }
 });
 

@@ -1,20 +1,18 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { fail, failure } from "../src/calls";
-import { Guard } from "../src/guard";
 import { Cache, InvalidError, Lock, NotHeldError, RateLimiter, setting, withLock } from "../src/index";
 import { host } from "../src/memory/index";
 import { advance, breakLock, reset, setOutage, setRate, setSetting } from "../src/testing";
 import { CASES, OUTAGE_CASES, sleep } from "./cases";
 import { REFUSAL_CASES } from "./refusal-cases";
-import { UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_2_CASES } from "./update-cases";
+import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "./update-cases";
 
 const pass = async (time: number) => advance(time);
 
 beforeEach(reset);
 
-for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES, ...WORLD_1_2_CASES, ...REFUSAL_CASES })) test(name, () => run(name, pass));
+for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => run(name, pass));
 
 for (const [name, run] of Object.entries({ ...OUTAGE_CASES, ...UPDATE_OUTAGE_CASES })) {
   test(name, () => {
@@ -35,15 +33,8 @@ test("outage under a lock computes the value, and fails the release", async () =
     setOutage(true);
     value = await new Cache("pages").getOrCompute("key", () => 1);
   };
-  await assert.rejects(withLock("job", work), { name: "UnavailableError", isTransient: true });
+  await assert.rejects(withLock("job", work), { name: "UnavailableError", transient: true });
   assert.equal(value, 1);
-});
-
-test("update has not happened if the reply about its guard is lost", async () => {
-  const remaining = () => fail({ ...failure("unavailable", "no reply"), mayHaveHappened: true });
-  const [cache, guard] = [new Cache("pages"), new Guard({ fence: () => 1n, remaining } as never, [])];
-  await assert.rejects(cache.update("key", () => 1, { guard }), { name: "UnavailableError", transient: true, mayHaveHappened: false });
-  assert.equal(await cache.exists("key"), false);
 });
 
 test("update that always conflicts ends", async () => {
@@ -58,7 +49,7 @@ test("limiter with the platform's rate rounds waits up, and does not drift", asy
   await limiter.take("key", 3);
   for (let at = 0; at < 300; at++) {
     const retryAfter = at % 3 === 0 ? 334 : 333;
-    assert.deepEqual(await limiter.take("key"), { allowed: false, remaining: 0, retryAfter });
+    assert.deepEqual(await limiter.take("key"), { allowed: false, remaining: 0, retryAfter, fullAfter: 1000 });
     advance(retryAfter);
     assert.equal((await limiter.take("key")).allowed, true);
   }

@@ -33,6 +33,8 @@ interface orders {
 }
 world plugin { import orders; import record-usage: func(event: string); }`;
 
+const BUILD = "jco componentize src/component.ts --bundle-config bundle.mjs --wit wit -o plugin.wasm";
+
 const HEAD = `import assert from "node:assert/strict"; import { beforeEach, test } from "node:test";
 import { answerImports, answerRequests, reset } from "bellwether-guest/testing"; beforeEach(reset);`;
 
@@ -69,12 +71,21 @@ test("failed tests name lines of the sources, also behind `withErrorText`", (t) 
 });
 
 test("build explains an async export as `bellwether new` does", (t) => {
-  const build = "jco componentize src/component.ts --bundle-config bundle.mjs --wit wit -o plugin.wasm";
   for (const exported of ["sell-later: async func();", "sales: interface { resource till { sell-later: async func(); } }"]) {
     const run = project(t, `interface log { write: func(); } world plugin { import log; export ${exported} }`, { "src/component.ts": "export {};" });
-    const shown = run(build);
+    const shown = run(BUILD);
     assert.match(shown, /cannot export the `async func` `sell-later`: declare it without `async`/);
     assert.doesNotMatch(shown, /panicked/);
+  }
+});
+
+test("build refuses a world with another version of the contract, and says how to change it", (t) => {
+  for (const version of ["0.2.1", "1.0.0", "1.2.0"]) {
+    const world = `world plugin { import bellwether:sync/lock@${version}; } package bellwether:sync@${version} { interface lock { resource lock; } }`;
+    const shown = project(t, world, { "src/component.ts": "export {};" })(BUILD);
+    assert.ok(shown.includes(`the world imports bellwether:sync@${version}, but this SDK needs 1.3.0`), shown);
+    assert.match(shown, /`include bellwether:sync\/imports@1\.3\.0;`.*`bellwether wit DIR`/);
+    assert.doesNotMatch(shown, /^ +at /m);
   }
 });
 

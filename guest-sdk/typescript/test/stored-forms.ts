@@ -3,6 +3,8 @@
 // Entries outlive programs, so never change or delete a form. Each was recorded by running the release, and has the commit of the first
 // release that wrote it.
 
+import { Buffer } from "node:buffer";
+
 import { decode, encodeItem } from "../src/cbor";
 import { Float, Tagged, Uuid } from "../src/index";
 

@@ -1,4 +1,4 @@
-// The cases of updates and rate limiters, which run both in memory and in a component. They need a world with 1.1.0 or later.
+// The cases of updates and rate limiters, which run both in memory and in a component.
 
 import * as sdk from "../src/index";
 import { Cache, DELETE, InvalidError, KEEP, Lock, RateLimiter, withLock } from "../src/index";
@@ -191,7 +191,7 @@ export const UPDATE_CASES: Record<string, Case> = {
     equal((await limiter.take("other")).remaining, 2);
     equal((await new RateLimiter(name, { count: 2 ** 31 - 1, period: HOUR }).take("key")).remaining, 2 ** 31 - 2);
     await new Cache(name).clear();
-    equal(await limiter.take("key"), { allowed: true, remaining: 2, retryAfter: 0 });
+    equal(await limiter.take("key"), { allowed: true, remaining: 2, retryAfter: 0, fullAfter: HOUR });
   },
 
   async "limiter refuses bad rates, keys and costs"(name) {
@@ -205,12 +205,10 @@ export const UPDATE_CASES: Record<string, Case> = {
     await rejects(take(rate, ""), InvalidError);
     await rejects(take(), InvalidError);
   },
-};
 
-export const WORLD_1_2_CASES: Record<string, Case> = {
   async "limiter peeks without taking, and resets one key"(name) {
     const limiter = new RateLimiter(name, { count: 1, period: HOUR, capacity: 3 });
-    const outline = ({ allowed, remaining, retryAfter, fullAfter = NaN }: sdk.Decision) =>
+    const outline = ({ allowed, remaining, retryAfter, fullAfter }: sdk.Decision) =>
       [allowed, remaining, Math.ceil(retryAfter / MINUTE), Math.ceil(fullAfter / MINUTE)];
     equal(outline(await limiter.peek("key")), [true, 3, 0, 0]);
     equal(outline(await limiter.take("key", 2)), [true, 1, 0, 120]);
@@ -236,24 +234,8 @@ export const WORLD_1_2_CASES: Record<string, Case> = {
   },
 };
 
-export const WORLD_1_1_CASES: Record<string, Case> = {
-  async "world of 1.1 takes units, and says how to get peek and reset"(name) {
-    const limiter = new RateLimiter(name, { count: 1, period: HOUR });
-    await Promise.all([limiter.peek("key"), limiter.reset("key")].map((call) => rejects(call, InvalidError, /imports@1\.3\.0/)));
-    const { allowed, fullAfter } = await limiter.take("key");
-    equal([allowed, fullAfter], [true, undefined]);
-  },
-};
-
 export const UPDATE_OUTAGE_CASES: Record<string, Case> = {
   async "outage fails updates and limiters"(name) {
     await Promise.all(eachCall(name).map((call) => rejects(call, sdk.UnavailableError)));
-  },
-};
-
-export const OLD_WORLD_CASES: Record<string, Case> = {
-  async "older world has locks and caches, and says how to get updates"(name) {
-    await Promise.all(eachCall(name).map((call) => rejects(call, InvalidError, /imports@1\.3\.0/)));
-    equal([await withLock(name, () => new Cache(name).getOrCompute("key", () => 2)), await new Cache(name).get("key")], [2, 2]);
   },
 };

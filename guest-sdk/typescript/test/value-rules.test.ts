@@ -7,7 +7,9 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { Cache, Float, Tagged } from "../src/index";
+import { hasExactForm } from "../src/cbor";
+import { Cache, Float } from "../src/index";
+import { store } from "../src/memory/store";
 import { reset } from "../src/testing";
 
 const cache = new Cache<any>("examples");
@@ -70,15 +72,18 @@ test("computed value keeps its types, unless the serializer refuses the exact fo
 // plain:
 // - `set` and computations store the plain form if the value has a `Date` or a `Set` that was read from a plain entry.
 // - `update` stores the plain form if the old entry is plain and already contains one of the three types.
-// A `Date` or a `Set` from a plain entry is also a `Tagged`, whose `value` is the stored text or array. That shows the form here.
 test("date gets the exact form, unless it comes from a plain entry", async () => {
-  assert.deepEqual((await setAndGet(new Date(0))) instanceof Tagged, false);
+  const isExact = () => [...store.entries.values()].some(({ value }) => value && hasExactForm(value.cbor));
+
+  await cache.set("key", new Date(0));
+  assert.deepEqual(isExact(), true);
 
   const shared = await setAndGet(new Date(0), plain); // the form that Python's `set` writes
-  assert.deepEqual((await setAndGet(shared)) instanceof Tagged, true);
+  await cache.set("key", shared);
+  assert.deepEqual(isExact(), false);
 
   await cache.update("key", () => new Date(1000));
-  assert.deepEqual((await cache.get("key")) instanceof Tagged, true);
+  assert.deepEqual(isExact(), false);
 });
 
 // No form keeps an instance of a class, a `Buffer`, a `DataView`, a sparse array, extra or hidden properties, or half of a surrogate
@@ -123,6 +128,10 @@ test("undefined properties, Floats, missing prototypes and shared objects always
 // A serializer that drops tags turns the exact form into the five items `[null, …, "typescript", 1, …]`.
 test("array that looks like the exact form without its tags is reserved", async () => {
   await assert.rejects(setAndGet([null, 0, "typescript", 1, "data"]), { name: "DecodeError" });
+
+  // An update reads its result back, and so gives it the exact form.
+  await cache.update("other", () => [null, 0, "typescript", 1, "data"]);
+  assert.deepEqual(await cache.get("other"), [null, 0, "typescript", 1, "data"]);
 });
 
 // A `Buffer`, an `ArrayBuffer` and a `DataView` count as their bytes. An instance counts as the name of its class and its properties.

@@ -6,21 +6,20 @@ import { beforeEach, test } from "node:test";
 import * as template from "../../../cli/templates/typescript/serializer/src/stage";
 import rows from "../../../wit/values.json";
 import { attempt } from "../src/calls";
-import { decode, decodeItem, encodeItem } from "../src/cbor";
+import { decode, decodeItem, encodeItem, hasExactForm } from "../src/cbor";
 import { Cache, KEEP, Tagged, Uuid } from "../src/index";
 import { store } from "../src/memory/store";
 import { checkValue } from "../src/memory/values";
 import { PYTHON_EXACT } from "../src/python-form";
 import { defineSerializer } from "../src/stage";
 import { reset } from "../src/testing";
-import * as released from "./released-cbor";
 
 beforeEach(reset);
 
 const PRECISE = "2026-01-02T03:04:00.123456+01:00";
 const cache = new Cache("values");
 const stored = () => [...store.entries.values()][0].value ?? assert.fail("nothing is stored");
-const readByReleased = () => released.decode(new Uint8Array(stored().cbor));
+const storedItem = () => decodeItem(stored().cbor);
 const json = defineSerializer({
   serialize: (value) => new TextEncoder().encode(JSON.stringify(value)),
   deserialize: (bytes) => JSON.parse(new TextDecoder().decode(bytes)),
@@ -81,7 +80,7 @@ test("plain value is written back as it came, also if `parse` copies it", async 
     await new Cache("values", { plain: value === order.id }).set("key", await cache.get("key"));
     await cache.update("key", (read) => read);
     await new Cache("values", { parse: structuredClone }).update("key", (read) => read);
-    assert.deepEqual(readByReleased(), value);
+    assert.deepEqual(storedItem(), value);
   }
 });
 
@@ -91,18 +90,18 @@ test("plain value stays plain when its dates and sets change", async () => {
   read.due.setTime(0);
   await cache.set("key", { ...read, sizes: read.sizes.add(2), paid: new Date(0) });
   const start = new Tagged(0, "1970-01-01T00:00:00.000+00:00");
-  assert.deepEqual(readByReleased(), { ...order, due: start, paid: start, sizes: new Tagged(258, [1, 2]) });
+  assert.deepEqual(storedItem(), { ...order, due: start, paid: start, sizes: new Tagged(258, [1, 2]) });
   read.due.setTime(NaN);
   await assert.rejects(cache.set("key", read), /`value.due` is a Date that is invalid/);
 });
 
-test("released readers get no tag in a value that had none", async () => {
+test("plain value without tags gets none, but the exact form", async () => {
   const id = decode(encodeItem(order.id));
   for (const value of [{ due: new Date(0) }, new Set([1]), id, { id, due: new Date(0) }]) {
     for (const write of [() => cache.update("key", () => value), () => cache.set("key", value)]) {
       await cache.set("key", { n: 1 });
       await write();
-      assert.throws(readByReleased, { name: "DecodeError" });
+      assert.ok(hasExactForm(stored().cbor));
       assert.deepEqual(await cache.get("key"), value);
     }
   }
@@ -145,21 +144,17 @@ test("typed array beside an instance keeps its numbers through `parse`, or the w
   assert.match(String(mock.calls.at(-1)?.arguments), /`value.f` is of the type Float32Array/);
 });
 
-test("date and set serve the code that expects a Tagged", async (t) => {
+test("computed tags are stored, and read as an ordinary date and set", async (t) => {
   t.mock.method(console, "warn", () => undefined);
   const { due, sizes } = await cache.getOrCompute("key", () => ({ ...order, count: 7n }));
-  assert.ok((await cache.exists("key")) && due instanceof Date && due instanceof Tagged && !(due instanceof Uuid));
-  assert.deepEqual([due.tag, due.value, sizes.tag, sizes.value], [0, PRECISE, 258, [1]]);
-  sizes.value.push(2);
-  due.value = "2027-01-01T00:00:00Z";
-  await cache.set("key", [due, sizes]);
-  assert.deepEqual(readByReleased(), [new Tagged(0, "2027-01-01T00:00:00Z"), new Tagged(258, [1, 2])]);
+  assert.deepEqual([await cache.exists("key"), due, sizes], [true, new Date(PRECISE), new Set([1])]);
+  for (const read of [due, sizes]) assert.deepEqual([read instanceof Tagged, Reflect.ownKeys(read)], [false, []]);
 });
 
 test("date keeps its text in the exact form too", async () => {
-  const due = decode(encodeItem(order.due)) as Tagged;
+  const due = decode(encodeItem(order.due));
   const read = await cache.getOrCompute("key", () => ({ due, count: 7n }));
-  assert.deepEqual([read.due.value, read.count], [PRECISE, 7n]);
+  assert.deepEqual([decodeItem(encodeItem(read.due)), read.count], [order.due, 7n]);
 });
 
 test("tag whose content does not fit its type stays a Tagged", () => {
@@ -172,7 +167,7 @@ test("Python's dates are read with their offsets, or name their zone", () => {
   const object = (...parts: unknown[]) => new Tagged(27, parts);
   const read = (zone: unknown) => decode(Buffer.concat([PYTHON_EXACT, encodeItem(object("datetime.datetime", 2026, 1, 2, 3, 4, 0, 0, zone, 0))]));
   const west = (seconds: number) => object("datetime.timezone", object("datetime.timedelta", -1, seconds, 0));
-  assert.equal((read(west(73_800)) as Tagged).value, "2026-01-02T03:04:00-03:30");
+  assert.deepEqual(decodeItem(encodeItem(read(west(73_800)))), new Tagged(0, "2026-01-02T03:04:00-03:30"));
   assert.throws(() => read(west(1)), /datetime.timezone.*astimezone/);
   assert.throws(() => read(object("zoneinfo.ZoneInfo", "Europe/Oslo")), /ZoneInfo.*astimezone/);
   assert.throws(() => read(1), { name: "DecodeError" });

@@ -12,7 +12,7 @@ import { recordSourceLines } from "./source-lines.mjs";
 import { warmUpModules } from "./warm-up.mjs";
 import { webBuildsForComponent } from "./web-builds.mjs";
 import { copyWit } from "./wit-copy.mjs";
-import { readTypes } from "./world.mjs";
+import { checkContract, readTypes } from "./world.mjs";
 
 export { cacheEngine } from "./engine.mjs";
 export { testOptions } from "./tests.mjs";
@@ -30,10 +30,6 @@ export function bundleOptions({ optionalHttp = false, emptyModules = [], setting
   const isStage = world.includes("// export bellwether:");
   // A module cannot find out which imports its world has, so these conditions choose the modules of the SDK that use them.
   const conditions = [
-    imports("bellwether:sync/types@1.3.") ? ["bellwether-1.3"] : [],
-    imports("bellwether:sync/types@1.2.") ? ["bellwether-1.2"] : [],
-    imports("bellwether:sync/types@1.1.") ? ["bellwether-1.1"] : [],
-    imports("bellwether:sync/types@0.") ? [] : ["bellwether-1"],
     imports("wasi:config/store@0.2.0-rc.1") ? ["wasi-config"] : [],
     imports("wasi:config/store@0.2.0-draft") ? ["wasi-config-draft"] : [],
     hasEnvironment ? ["wasi-environment"] : [],
@@ -45,6 +41,8 @@ export function bundleOptions({ optionalHttp = false, emptyModules = [], setting
     // The engine of the component knows numbers such as `200n`.
     transform: { target: "es2022" },
     plugins: [
+      // jco would report a refusal in this function itself as a failure to load `bundle.mjs`.
+      { name: "bellwether-contract", options: () => checkContract(world) },
       // A stage has no timers and no requests.
       importFirst(() => (isStage ? ["engine/crypto.ts"] : ["engine/index.ts", ...warmUpModules(world)])),
       !hasEnvironment && warnOfEnvironment(),

@@ -3,6 +3,9 @@
 import { existsSync, readFileSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 
+/** The version that `component-host.ts` imports. */
+const CONTRACT = "1.3.0";
+
 /**
  * The declaration of each module by its name, and that of the world, whose comments name its imports and exports.
  * @param {string} folder
@@ -19,6 +22,20 @@ export function readTypes(folder) {
     if (name !== undefined && !modules.has(name)) modules.set(name, declaration);
   }
   return { modules, world: [...modules.values()].find((text) => /; \/\/ (import|export) /.test(text)) ?? "" };
+}
+
+/**
+ * Refuses a world that has `bellwether:sync` only in another version than the SDK imports. jco would only report a missing module.
+ * @param {string} world
+ */
+export function checkContract(world) {
+  const versions = Array.from(world.matchAll(/; \/\/ import bellwether:sync\/\S+@(\S+)/g), ([, version]) => version);
+  if (versions.length === 0 || versions.includes(CONTRACT)) return;
+  const remedy =
+    `write \`include bellwether:sync/imports@${CONTRACT};\` in the world, ` +
+    "run `bellwether wit DIR`, and replace `wit/deps/sync` with `DIR/sync`";
+  // eslint-disable-next-line @typescript-eslint/only-throw-error -- jco would bury the message of an Error under its own stack.
+  throw `the world imports bellwether:sync@${versions[0]}, but this SDK needs ${CONTRACT}: ${remedy}`;
 }
 
 /**

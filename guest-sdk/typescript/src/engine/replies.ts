@@ -28,7 +28,6 @@ export function responseOf(exchange: Exchange, { status, headers, hasBody }: Hea
   const format = hasBody && status !== 206 ? FORMATS.get(encodings.join()) : undefined;
   const read = format === undefined ? () => exchange.read() : decoding(exchange, format);
   const body = hasBody ? streamOf(read, exchange) : null;
-  if (body !== null && format !== undefined) skipSecondDecoding(body, exchange);
   const isUsual = status >= 200 && status < 600;
   const response = new Response(body, {
     status: isUsual ? status : 500,
@@ -61,43 +60,24 @@ function streamOf(read: Read, exchange: Exchange): Body {
 }
 
 function decoding(exchange: Exchange, format: CompressionFormat): Read {
-  // Some servers send `deflate` without its header.
-  const hasHeader = ([first = 0]: Uint8Array) => format === "gzip" || (first & 15) === 8;
-  const read = through(() => exchange.read(), exchange, (start) => new DecompressionStream(hasHeader(start) ? format : "deflate-raw"));
+  // The first chunk decides on the decoder. An empty body needs none.
+  let next: Read = async () => {
+    const first = await exchange.read();
+    if (first === undefined) return undefined;
+    // Some servers send `deflate` without its header.
+    const decoder = new DecompressionStream(format === "gzip" || ((first[0] ?? 0) & 15) === 8 ? format : "deflate-raw");
+    const unread = [first];
+    const reader = streamOf(async () => unread.pop() ?? exchange.read(), exchange).pipeThrough(decoder).getReader();
+    next = async () => (await reader.read()).value;
+    return next();
+  };
   return () =>
-    read().catch((thrown: unknown) => {
+    next().catch((thrown: unknown) => {
       exchange.throwIfAborted();
       exchange.throwIfFailed();
       exchange.close();
       throw networkError(exchange.url, "Z_DATA_ERROR", `the reply is no valid ${format}: ${String(thrown)}`);
     });
-}
-
-/** Released programs had to decode replies themselves. Their `DecompressionStream` is skipped, unless the content is itself an archive. */
-function skipSecondDecoding(body: Body, exchange: Exchange): void {
-  const pipeThrough = body.pipeThrough.bind(body);
-  const value = (step: ReadableWritablePair<unknown, BufferSource>, options?: StreamPipeOptions) => {
-    if (!(step instanceof DecompressionStream)) return pipeThrough(step, options);
-    const reader = body.getReader();
-    const choose = ([first, second]: Uint8Array) => (first === 0x1f && second === 0x8b ? step : undefined);
-    return streamOf(through(async () => (await reader.read()).value, exchange, choose), exchange);
-  };
-  Object.defineProperty(body, "pipeThrough", { value, writable: true, configurable: true });
-}
-
-/** Reads through the decoder that is chosen for the first chunk. An empty body needs none. */
-function through(read: Read, exchange: Exchange, choose: (start: Uint8Array) => DecompressionStream | undefined): Read {
-  let next: Read = async () => {
-    const first = await read();
-    const decoder = first && choose(first);
-    next = read;
-    if (decoder === undefined) return first;
-    const unread = [first];
-    const reader = streamOf(async () => unread.pop() ?? read(), exchange).pipeThrough(decoder).getReader();
-    next = async () => (await reader.read()).value;
-    return next();
-  };
-  return () => next();
 }
 
 function refuseChange(): never {

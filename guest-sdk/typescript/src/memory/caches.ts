@@ -1,12 +1,12 @@
 // Caches in memory. They have no stages, but refuse the values that the serializer `json` or no serializer would.
 
-import { attempt, fail, failure, timeOf, valueFormOf } from "../calls";
+import { attempt, fail, failure } from "../calls";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
 import { limit } from "./rate-limits";
 import { type Access, apply, revise } from "./revisions";
-import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, refuse, store } from "./store";
-import { checkValue } from "./values";
+import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, refuse, store, timeOf } from "./store";
+import { checkValue, valueFormOf } from "./values";
 
 const MAX_TAGS = 16;
 const MAX_TAG = 128;
@@ -21,7 +21,7 @@ interface Vacancy extends wit.Vacancy {
   fill(cbor: Uint8Array, options: wit.FillOptions): wit.Filling;
 }
 
-export const caches: Pick<wit.Contract, "Cache" | "Vacancy"> = {
+export const caches: Pick<wit.Host, "Cache" | "Vacancy"> = {
   Cache: { open: (name, options) => new Cache(name, options) },
   Vacancy: { fill: (values: [Vacancy, Uint8Array][], options) => values.map(([vacancy, cbor]) => attempt(() => vacancy.fill(cbor, options))) },
 };

@@ -1,15 +1,15 @@
 // Locks in memory.
 
-import { fail, failure, timeOf } from "../calls";
+import { fail, failure } from "../calls";
 import type * as wit from "../host";
-import { type Holder, checkAvailable, checkName, checkSize, checkTime, refuse, store } from "./store";
+import { type Holder, checkAvailable, checkName, checkSize, checkTime, refuse, store, timeOf } from "./store";
 
 const MAX_NAMES = 100;
 const MAX_NOTE = 1024;
 const MAX_LEASE = 30 * 86_400_000;
 const MIN_RETRY = 10;
 
-export const locks: Pick<wit.Contract, "Lock"> = { Lock: { open } };
+export const locks: Pick<wit.Host, "Lock"> = { Lock: { open } };
 
 /** The types of holders that count for a target. */
 const RIVALS: Record<wit.Target["tag"], Holder["type"][]> = {

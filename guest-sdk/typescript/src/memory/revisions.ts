@@ -20,17 +20,23 @@ export interface Access {
 
 export function revise(access: Access): [Uint8Array | undefined, wit.Revision] {
   let [seen, conflicts, isOpen] = [{ ...access.read() }, 0, true];
+  let guard: wit.Guard | undefined;
   const revision: wit.Revision = {
     commit(change, options) {
       if (!isOpen) refuse("the revision has ended");
       isOpen = false;
       access.check(options);
+      // This fails if the lock is lost.
+      guard?.remaining();
       if (change.tag === "keep") return { tag: "done" };
       const entry = access.read();
       if (entry.value === seen.value && entry.writes === seen.writes) return perform(access, entry.value, change, options);
       if (++conflicts >= MAX_CONFLICTS) fail(failure("unavailable", "the entry keeps changing: do not write it in the function of `update`"));
       [seen, isOpen] = [{ ...entry }, true];
       return { tag: "conflict", val: entry.value?.cbor };
+    },
+    requireHeld(given) {
+      guard = given;
     },
     [Symbol.dispose]() {
       isOpen = false;

@@ -1,7 +1,7 @@
 // The state of locks and caches in memory, and the checks that both share.
 
 import { fail, failure } from "../calls";
-import type { Rate, Target } from "../host";
+import type { Expiry, Rate, Target } from "../host";
 
 const MAX_NAME = 512;
 const MAX_KEY = 16 * 1024;
@@ -79,4 +79,9 @@ export function checkName(what: string, name: string): void {
 export function checkTime(what: string, time: bigint | undefined): void {
   if (time === 0n) refuse(`the ${what} is 0: give at least 1 ms`);
   if (time !== undefined && time > MAX_TIME) refuse(`the ${what} is over 100 years: give a shorter one`);
+}
+
+/** The time of an expiry, if its case has one. */
+export function timeOf(expiry: Expiry): bigint | undefined {
+  return expiry.tag === "after" ? expiry.val : undefined;
 }

@@ -2,11 +2,17 @@
 
 import { fail, failure } from "../calls";
 import { Simple, Tagged, decodeItem } from "../cbor";
-import type { ValueForm } from "../host";
+import type { Stage, ValueForm } from "../host";
 import { checkLimit, refuse } from "./store";
 
 const MAX_VALUE = 16 * 2 ** 20;
 const MAX_JSON_DEPTH = 127;
+
+/** The values of a cache, as far as its own options tell. */
+export function valueFormOf(serializer: Stage): ValueForm {
+  if (serializer.tag === "none") return "bytes";
+  return serializer.tag === "named" && serializer.val === "json" ? "json" : "any";
+}
 
 export function checkValue(form: ValueForm, cbor: Uint8Array): void {
   if (cbor.length === 0) refuse("the value is not CBOR");

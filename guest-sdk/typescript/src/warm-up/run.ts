@@ -24,7 +24,7 @@ async function runSteps(): Promise<void> {
       await step();
       progress.completedSteps++;
     } catch {
-      // A step fails in a world that lacks one of its calls. That costs only speed, so it must not fail the build.
+      // A step can fail with a changed copy of the WIT. That costs only speed, so it must not fail the build.
     }
   }
   closeCacheHandles();

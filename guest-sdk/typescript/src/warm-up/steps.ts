@@ -26,7 +26,6 @@ export function addCacheStep(type: typeof Cache): void {
       await cache.get(NAME);
       await cache.set(NAME, value, { expire: 1000 });
     }
-    // The last two calls are missing in early versions of the contract.
     for (const value of values) await cache.update(NAME, () => value);
     await cache.increment(NAME);
   });

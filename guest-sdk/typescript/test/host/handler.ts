@@ -1,18 +1,19 @@
 // What the tests on a real host call. It is an HTTP handler, so that one build serves for the cases and for `serve`.
 
+import { decode, encodeContent, encodeValue, hasExactForm } from "../../src/cbor";
 import type { ExecutionContext, Handler, Settings } from "../../src/http";
 import { Cache, setting, withLock } from "../../src/index";
+import { equal } from "../assert";
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
 import { perform } from "../parity/call";
 import { DIFFERENT_CALLS } from "../parity/differences";
 import { CALLS } from "../parity/index";
 import { REFUSAL_CASES } from "../refusal-cases";
-import { compareSeeds } from "../release/comparisons";
-import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
+import { STORED_FORMS, bytesOf, hexOf } from "../stored-forms";
+import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 
-const WORLD_CASES = { ...OLD_WORLD_CASES, ...WORLD_1_1_CASES, ...WORLD_1_2_CASES };
-const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...UPDATE_CASES, ...UPDATE_OUTAGE_CASES, ...WORLD_CASES, ...REFUSAL_CASES };
+const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...UPDATE_CASES, ...UPDATE_OUTAGE_CASES, ...REFUSAL_CASES };
 const counters = new Cache<number>("counters");
 let requests = 0;
 
@@ -38,6 +39,20 @@ async function repeat(step: () => Promise<unknown>): Promise<void> {
   for (let count = 0; count < 200; count++) await step();
 }
 
+/** The engine has its own conversions of texts and numbers. */
+function checkStoredForms(): string {
+  for (const { value, writers, hex, read } of STORED_FORMS) {
+    const bytes = bytesOf(hex);
+    // A content has its keys in another order than its value.
+    if (writers.some((writer) => writer !== "content")) {
+      equal(decode(bytes), read);
+      equal(hexOf(encodeValue(value, hasExactForm(bytes) ? "exact" : "plain").cbor), hex);
+    }
+    if (writers.includes("content")) equal(hexOf(encodeContent(value)), hex);
+  }
+  return "passed";
+}
+
 function brokenStream(): ReadableStream {
   return new ReadableStream({
     start: (stream) => stream.enqueue(Uint8Array.of(1)),
@@ -51,10 +66,7 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
     const { given, collects } = await request.json();
     return new Response(await perform(CALLS[name] ?? DIFFERENT_CALLS[name], given, collects), { headers: { "x-requests": String(requests) } });
   },
-  async compare(name, request) {
-    const { first, count } = await request.json();
-    return new Response(outcomeOf(() => (compareSeeds(name, first, count), "passed")));
-  },
+  forms: async () => new Response(outcomeOf(checkStoredForms)),
   load: async (_, request) => new Response(await fetch(await request.text()).then(({ status }) => `${status}`, String)),
   forward: async (_, request) => fetch(new Request(String(request.headers.get("x-target")), request)),
   imitate: async (_, request) => fetch(String(request.headers.get("x-target")), request),

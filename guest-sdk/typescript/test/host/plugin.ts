@@ -31,7 +31,7 @@ function call(text: string): string {
 before(() => {
   mkdirSync(cwd, { recursive: true });
   writeFileSync(`${cwd}/given.json`, JSON.stringify(given));
-  copyFileSync("build/1.3.0/bundle.mjs", `${cwd}/bundle.mjs`);
+  copyFileSync("build/handler/bundle.mjs", `${cwd}/bundle.mjs`);
   built = build();
 });
 

@@ -1,5 +1,5 @@
 // Builds `component.ts`, and tests it on a real host and Redis. `BELLWETHER` is the path of the program; `redis-server` is needed too.
-// `CONTRACT` is the version that the world includes.
+// `PROJECT` chooses a project of `wit.sh`.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -16,18 +16,13 @@ import { DIFFERENCES, DIFFERENT_CALLS, HOST_DIFFERENCES } from "../parity/differ
 import { makeGiven } from "../parity/given";
 import { CALLS, VARIABLES } from "../parity/index";
 import { REFUSAL_CASES } from "../refusal-cases";
-import { COMPARISONS } from "../release/comparisons";
-import { skip } from "../release/history";
-import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
+import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 import { startServer } from "../web-server";
 
-const CONTRACT = process.env.CONTRACT ?? "1.3.0";
-const PROJECT = `build/${CONTRACT}`;
+const PROJECT = `build/${process.env.PROJECT ?? "handler"}`;
 const COMPONENT = `${PROJECT}/handler.wasm`;
-/** The projects of worlds before 1.1.0 have the `bundle.mjs` of a released program. */
-const IS_RELEASED = CONTRACT < "1.1.0";
-const WORLD_CASES = CONTRACT === "1.1.0" ? WORLD_1_1_CASES : WORLD_1_2_CASES;
+const HAS_OWN_OPTIONS = process.env.PROJECT === "own-bundler";
 const web = await startServer();
 const children: ChildProcess[] = [];
 let [primary, url, built, log] = ["", "", "", ""];
@@ -82,8 +77,8 @@ function startRedis(port: string, ready: RegExp, ...more: string[]): Promise<Chi
 }
 
 before(async () => {
-  if (!IS_RELEASED) build("empty.ts");
-  const cached = IS_RELEASED ? undefined : cachedFiles();
+  if (!HAS_OWN_OPTIONS) build("empty.ts");
+  const cached = HAS_OWN_OPTIONS ? undefined : cachedFiles();
   built = build("component.ts");
   if (cached !== undefined) assert.deepEqual([cachedFiles(), cached.length], [cached, 2], "the second build did not use the cache");
   primary = await freePort();
@@ -108,22 +103,9 @@ after(web.stop);
 
 for (const name of Object.keys(CASES)) test(name, () => runCase(name));
 
-for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : { ...UPDATE_CASES, ...WORLD_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
+for (const name of Object.keys(HAS_OWN_OPTIONS ? {} : { ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
 
-// The engine has its own conversions of texts and numbers. They are the same in every world.
-for (const name of Object.keys(CONTRACT === "1.3.0" ? COMPARISONS : {})) {
-  test(`${name} is that of the last release`, { skip }, async () => {
-    for (let first = 0; first < 100; first += 5) {
-      assert.equal(await post(`/compare/${encodeURIComponent(name)}`, JSON.stringify({ first, count: 5 })), "passed");
-    }
-  });
-}
-
-test("bundle options choose the contract of the world", () => {
-  const script = 'import("../../../src/bundler/index.mjs").then((sdk) => console.log(sdk.bundleOptions().resolve.conditionNames.join()))';
-  const conditions = execFileSync(process.execPath, ["--eval", script], { cwd: PROJECT, encoding: "utf8" });
-  assert.equal(/bellwether-([\d.]+)/.exec(conditions)?.[1], { "1.3.0": "1.3", "1.2.0": "1.2", "1.1.0": "1.1", "1.0.0": "1" }[CONTRACT]);
-});
+test("engine reads and writes the stored forms", async () => assert.equal(await get("/forms"), "passed"));
 
 for (const name of Object.keys(WEB_CASES)) test(name, async () => assert.equal(await post(`/web/${encodeURIComponent(name)}`, web.url), "passed"));
 
@@ -137,8 +119,8 @@ test("component does as Node.js", async (t) => {
     return response.json();
   }
   Object.assign(process.env, VARIABLES);
-  // A released `bundle.mjs` has no settings and no RSA, and sends through the engine. One group stands for the calls that do not depend on it.
-  const names = Object.keys(CALLS).filter((name) => !IS_RELEASED || /^(HMAC|fetch (sends each kind|fails if its body))/.test(name));
+  // A build with its own options has no settings and no RSA, and sends through the engine. One group stands for the calls that do not depend on it.
+  const names = Object.keys(CALLS).filter((name) => !HAS_OWN_OPTIONS || /^(HMAC|fetch (sends each kind|fails if its body))/.test(name));
   for (const name of names) {
     await t.test(name, async () => {
       const expected = JSON.parse(await perform(CALLS[name], given));
@@ -146,7 +128,7 @@ test("component does as Node.js", async (t) => {
     });
   }
   assert.ok(reuses > names.length / 2, `only ${reuses} calls had a used instance`);
-  for (const [row, steps] of Object.entries(IS_RELEASED ? {} : DIFFERENCES)) {
+  for (const [row, steps] of Object.entries(HAS_OWN_OPTIONS ? {} : DIFFERENCES)) {
     await t.test(`except: ${row}`, async () => {
       const [stated, inNode] = [steps.map(([, outcome]) => outcome), JSON.parse(await perform(DIFFERENT_CALLS[row], given))];
       assert.deepEqual(await inComponent(row), stated);
@@ -159,7 +141,7 @@ test(HOST_DIFFERENCES.allowedHosts, async (t) => {
   const other = await startServer();
   t.after(other.stop);
   assert.equal(await post("/load", `${web.url}/echo`), "200");
-  assert.match(await post("/load", `${other.url}/echo`), IS_RELEASED ? /Error/ : new RegExp(`TypeError: .*denied: give .--allow ${new URL(other.url).host}`));
+  assert.match(await post("/load", `${other.url}/echo`), HAS_OWN_OPTIONS ? /Error/ : new RegExp(`TypeError: .*denied: give .--allow ${new URL(other.url).host}`));
 });
 
 test("handler that passes a request on leaves a redirect to its client, and sends a body that fits its headers", async () => {
@@ -171,7 +153,7 @@ test("received request that serves as the options does not stop a redirect", asy
   assert.equal((await fetch(`${url}/imitate`, { headers: { "x-target": `${web.url}/302` }, redirect: "manual" })).status, 200);
 });
 
-test("limit of open requests is named, and a cancelled reply frees its place", { skip: IS_RELEASED }, async () => {
+test("limit of open requests is named, and a cancelled reply frees its place", { skip: HAS_OWN_OPTIONS }, async () => {
   assert.match(await post("/crowd", `${web.url}/open`), /^TypeError: .*512 open requests.*raise `memory`.* 200$/);
 });
 
@@ -200,10 +182,8 @@ test("computed value is stored with the serializer that the platform has chosen"
   assert.deepEqual(JSON.parse(await get("/types/postcard")), ["bigint 7", "bigint 7"]);
 });
 
-test("cache with `inherit` keeps the expiry of the platform, or an old world says why not", async () => {
-  const [inherited, replaced] = JSON.parse(await get("/minutes/hourly"));
-  assert.match(inherited, CONTRACT === "0.2.1" ? /InvalidError: .*`inherit` need version 1\.0\.0/ : /^60$/);
-  assert.equal(replaced, "Infinity");
+test("cache with `inherit` keeps the expiry of the platform", async () => {
+  assert.deepEqual(JSON.parse(await get("/minutes/hourly")), ["60", "Infinity"]);
 });
 
 test("handler gets the method, URL, headers and body, and sends a large body", async () => {
@@ -269,7 +249,7 @@ test("settings arrive, or an error says why not", async () => {
   const [currency, both, absent, early] = await Promise.all(
     ["/settings/CURRENCY", "/settings/BOTH", "/settings/ABSENT", "/early"].map(async (target) => JSON.parse(await get(target))),
   );
-  if (IS_RELEASED) return assert.match(currency[0], /InvalidError: .*CURRENCY.*bundle\.mjs/);
+  if (HAS_OWN_OPTIONS) return assert.match(currency[0], /InvalidError: .*CURRENCY.*bundle\.mjs/);
   assert.deepEqual([currency, both, absent.slice(1)], [["NOK", "NOK", "NOK"], ["config", "config", "env"], [null, null]]);
   assert.match(absent[0], /InvalidError: .*`config` in the guest's table.*all guests with `--config-value ABSENT=VALUE` or `--env ABSENT=VALUE`/);
   assert.match(early[1], /InvalidError: .*EARLY is read while the component is built/);
@@ -293,7 +273,7 @@ test("without the store", async (t) => {
   await stopPrimary();
   await sleep(100);
   for (const name of Object.keys(OUTAGE_CASES)) await t.test(name, () => runCase(name));
-  if (!IS_RELEASED) for (const name of Object.keys(UPDATE_OUTAGE_CASES)) await t.test(name, () => runCase(name));
+  if (!HAS_OWN_OPTIONS) for (const name of Object.keys(UPDATE_OUTAGE_CASES)) await t.test(name, () => runCase(name));
   await t.test("instances that wait for each other's keys do not deadlock", () => pairs("c", "d"));
   await t.test("wait for a lock outlasts the outage, although it is cut into slices", async () => {
     const report = get("/report/after");

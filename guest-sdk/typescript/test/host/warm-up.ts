@@ -24,7 +24,7 @@ function report(name: string): unknown {
 before(() => {
   cpSync(`${root}/cli/templates/wit/plugin`, `${cwd}/wit`, { recursive: true });
   cpSync(`${root}/wit/sync`, `${cwd}/wit/deps/sync`, { recursive: true });
-  copyFileSync("build/1.3.0/bundle.mjs", `${cwd}/bundle.mjs`);
+  copyFileSync("build/handler/bundle.mjs", `${cwd}/bundle.mjs`);
   run("jco", "guest-types", "wit", "--out-dir", "types");
   const options = ["--bundle-config", "bundle.mjs", "--wit", "build/wit", "--disable", "fetch-event"];
   built = run("jco", "componentize", "../../host/warm-up-component.ts", ...options, "--out", "plugin.wasm");

@@ -79,7 +79,6 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [async ({ server }) => "accept-encoding" in (await sentHeaders(server)), false],
     [async ({ server }) => (await (await fetch(`${server}/encoded/br`)).text()) === "text", false],
     [async ({ server }) => (await fetch(`${server}/encoded/gzip`)).headers.has("content-encoding"), false],
-    [async ({ server }) => new Response((await fetch(`${server}/encoded/gzip`)).body?.pipeThrough(new DecompressionStream("gzip"))).text(), "text"],
   ],
   "`fetch` ignores `cache`, `referrer` and `integrity`, and throws for a `data:` URL.": [
     [async ({ server }) => "cache-control" in (await sentHeaders(server, { cache: "no-store" })), false],

@@ -181,6 +181,8 @@ export const FETCH_CALLS: Calls = {
     each(["gzip", "deflate", "raw", "archive", "large", "empty", "damaged"], async (name) => digestOf(await fetch(`${server}/encoded/${name}`))),
   "fetch decodes an archive only once": async ({ server }) =>
     new Response((await fetch(`${server}/encoded/archive`)).body?.pipeThrough(new DecompressionStream("gzip"))).text(),
+  "fetch gives a decoded body, which cannot be decoded again": async ({ server }) =>
+    new Response((await fetch(`${server}/encoded/gzip`)).body?.pipeThrough(new DecompressionStream("gzip"))).text().catch(() => "refused"),
   async "fetch decodes a live response, which can be aborted"({ server }) {
     const control = new AbortController();
     const reader = ((await fetch(`${server}/encoded/live`, { signal: control.signal })).body as ReadableStream).getReader();
