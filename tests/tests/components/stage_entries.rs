@@ -79,6 +79,25 @@ async fn entries_of_former_programs_stay_readable_by_any_build() {
     }
 }
 
+/// Entries that release 0.1.4 wrote through the stage of contract 0.1.0, with the format "1". One has passed its serializer, and one
+/// its compressor. They must stay readable for ever, so do not edit them.
+const SERIALIZED: &[u8] = b"\x8bbwe\x04\x00Wk\xa0\xcbWk\xa0\xcb\x96\xaf\xe8\xe5\xa2\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x0b\x00\x00\x00\x15\x9673\x00\x00\x0eA!D\x7f<\xcc&.\xf2\x14%Y\xb9G\x97\x00\x00\x00\x00\x00\x00\x00\x00old:ffrozen";
+const COMPRESSED: &[u8] = b"\x8bbwe\x04\x01\x00\x00\x00\x00Wk\xa0\xcb\x1d\xf6\xe8\xe5\xa2\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x04\x00\x00\x00<\x9f\xc2\r\x00\x00<\xc9y\xdbF\x1c4\r\x00\x00\x00\x00\x00\x00\x00\x00.\xf2\x14%Y\xb9G\x975000";
+
+#[tokio::test]
+async fn entries_of_0_1_4_are_read_through_a_stage_of_contract_0_1_0() {
+    let (store, component) = (Arc::new(MemoryStore::new()), build(1).format("1"));
+    for (key, bytes) in [(KEY, SERIALIZED), ("cache:pages:pages/z/0", COMPRESSED)] {
+        store.set(&Entry { key: key.to_owned(), bytes: Bytes::from_static(bytes) }, None).await.unwrap();
+    }
+    assert_eq!(open(store.clone(), &component, CacheSettings::default()).get::<String>("a").await.unwrap().unwrap(), "frozen");
+
+    let stages = Stages::builtin().with_identity("old", component.identity().unwrap()).unwrap();
+    let caches = Caches::new(store.clone()).with_stages(stages.with_compressor("old", component.compressor().unwrap()).unwrap());
+    let cache = caches.cache("pages").identity("old").serializer("none").compressor("old").open().unwrap();
+    assert_eq!(cache.get_bytes("z").await.unwrap().unwrap(), vec![0; 5_000]);
+}
+
 /// A serializer that stores values unchanged, once it has its settings. It imports `types`, as the bindings of every SDK do.
 fn plain_serializer(version: &str) -> Vec<u8> {
     let lift = r#"(memory (core memory $i "memory")) (realloc (core func $i "realloc"))"#;

@@ -126,7 +126,7 @@ async fn contract_serves_a_guest_of_1_0_0() {
     let guest = unlisted(&runtime, granted()).load(&file).await.unwrap();
     assert_eq!(run(&guest, "").await.lines(), ["free true", "held false", "deleted 1"]);
     let refused = run(&unlisted(&runtime, GuestPolicy::default()).load(&file).await.unwrap(), "").await;
-    assert!(refused.stdout.is_empty() && refused.stderr.contains("\"denied\""), "{refused:?}");
+    assert!(refused.stdout.is_empty() && refused.stderr.contains("ErrorKind::Denied"), "{refused:?}");
 }
 
 #[tokio::test]
