@@ -5,6 +5,7 @@ mod input;
 use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 
+use bellwether::cache::contract::{self, Applied, CborOperation, WriteOptions};
 use bellwether::cache::{Key, Lifetime, Peeked};
 use bellwether::clock::millis;
 use clap::Args;
@@ -249,10 +250,11 @@ pub(crate) async fn set(settings: &Settings, command: &Set) -> Result<u8, Failur
     let cache = command.entry.cache(settings).await?.open_to_write()?;
     let cache = cache.with_tags(&command.tags)?;
     let value = input.finish(cache.limits().value_bytes).await?;
+    let (key, content, options) = (&command.entry.key, content.as_deref(), WriteOptions::expiring(command.expire));
     let stored = if command.if_absent {
-        cache.set_cbor_if_absent(&named(&command.entry.key, content.as_deref())?, value.into(), command.expire).await?
+        contract::apply(&cache, key, content, CborOperation::SetIfAbsent(value.into()), options).await? == Applied::Done
     } else {
-        cache.set_cbor(&command.entry.key, value.into(), content.as_deref(), command.expire).await.map(|()| true)?
+        contract::set(&cache, [(key, value.into())], content, options).await.map(|_| true)?
     };
     if command.json {
         output::json(&json!({ "stored": stored }))?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::cache::{EntryForm, FoundEntry, Lifetime, StoredFormat};
+use bellwether::cache::{EntryForm, FoundEntry, StoredFormat};
 use bellwether::clock::millis;
 use clap::Args;
 use serde_json::{Value, json};
@@ -58,20 +58,20 @@ pub(super) async fn keys(settings: &Settings, command: &Keys) -> Result<u8, Fail
     let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
     let cache = owned.open()?;
     eviction::warn(&owned.runtime).await;
-    let (found, lifetimes) = cache.list_with_lifetimes(&command.pattern, command.limit).await?;
+    let found = cache.list(&command.pattern, command.limit).await?;
     let described = found.entries.iter().filter(|_| command.json || command.long).map(|entry| entry.stored.clone());
     let formats = owned.inventory().formats_of(&described.collect::<Vec<_>>()).await?;
-    let described = found.entries.iter().zip(lifetimes).zip(formats.iter().map(Option::as_ref));
+    let described = found.entries.iter().zip(formats.iter().map(Option::as_ref));
     if found.entries.is_empty() && !found.more && !command.json {
         owned.note_empty();
     }
     if command.json {
-        let entries: Vec<_> = described.map(|((entry, lifetime), format)| object(entry, lifetime, format)).collect();
+        let entries: Vec<_> = described.map(|(entry, format)| object(entry, format)).collect();
         output::json(&json!({ "entries": entries, "more": found.more }))?;
     } else if command.long {
         let titles = ["KEY", "CONTENT", "BYTES", "TIME TO LIVE", "SERIALIZER", "COMPRESSOR", "KEPT", "KEY ID", "FORMAT", "STATE"]
             .map(str::to_owned);
-        let rows = described.map(|((entry, lifetime), format)| row(entry, lifetime, format));
+        let rows = described.map(|(entry, format)| row(entry, format));
         output::table(&std::iter::once(titles).chain(rows).collect::<Vec<_>>())?;
     } else {
         // Several entries can have the same key with different content.
@@ -90,15 +90,15 @@ pub(super) async fn keys(settings: &Settings, command: &Keys) -> Result<u8, Fail
     Ok(0)
 }
 
-fn object(entry: &FoundEntry, lifetime: Option<Lifetime>, format: Option<&StoredFormat>) -> Value {
+fn object(entry: &FoundEntry, format: Option<&StoredFormat>) -> Value {
     let mut object = json!({ "key": entry.key, "content": entry.content, "stored_key": entry.stored });
     if let Some(format) = format {
         formats::add_fields(&mut object, format);
     }
     if let Some(about) = &entry.about {
         object["bytes"] = about.bytes.into();
-        object["ttl_ms"] = lifetime.map_or(about.expires, |lifetime| lifetime.kept).map(millis).into();
-        if let Some(fresh) = lifetime.and_then(|lifetime| lifetime.fresh) {
+        object["ttl_ms"] = entry.lifetime.map_or(about.expires, |lifetime| lifetime.kept).map(millis).into();
+        if let Some(fresh) = entry.lifetime.and_then(|lifetime| lifetime.fresh) {
             object["fresh_ms"] = millis(fresh).into();
         }
         match &about.form {
@@ -120,7 +120,7 @@ fn object(entry: &FoundEntry, lifetime: Option<Lifetime>, format: Option<&Stored
     object
 }
 
-fn row(entry: &FoundEntry, lifetime: Option<Lifetime>, format: Option<&StoredFormat>) -> [String; 10] {
+fn row(entry: &FoundEntry, format: Option<&StoredFormat>) -> [String; 10] {
     let dash = || "-".to_owned();
     let content = entry.content.clone().unwrap_or_else(dash);
     let Some(about) = &entry.about else {
@@ -136,9 +136,9 @@ fn row(entry: &FoundEntry, lifetime: Option<Lifetime>, format: Option<&StoredFor
         EntryForm::Failed => ("(failure)".to_owned(), dash()),
         EntryForm::Bare => ("(no envelope)".to_owned(), dash()),
     };
-    let kept = lifetime.map_or(about.expires, |lifetime| lifetime.kept);
+    let kept = entry.lifetime.map_or(about.expires, |lifetime| lifetime.kept);
     let kept = kept.map_or_else(|| "persistent".to_owned(), time::show);
-    let lives = match lifetime.and_then(|lifetime| lifetime.fresh) {
+    let lives = match entry.lifetime.and_then(|lifetime| lifetime.fresh) {
         None => kept.clone(),
         Some(Duration::ZERO) => "stale".to_owned(),
         Some(fresh) => time::show(fresh),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bellwether::cache::{EntryGroup, EntryState, KeyId, Stats};
+use bellwether::cache::{EntryGroup, EntryState, Stats};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -52,14 +52,14 @@ pub(super) async fn stats(settings: &Settings, command: &ShowStats) -> Result<u8
     let cache = owned.open()?;
     eviction::warn(&owned.runtime).await;
     let sample = if command.full { u64::MAX } else { command.sample };
-    let (stats, key_ids) = cache.stats_with_key_ids(sample).await?;
+    let stats = cache.stats(sample).await?;
     let groups: Vec<_> = owned.inventory().list_sample(sample).await?.into_iter().flat_map(|cache| cache.groups).collect();
     if command.json {
-        let mut object = stats_object(&stats, &key_ids);
+        let mut object = stats_object(&stats);
         object["groups"] = groups.iter().map(formats::group_object).collect();
         output::json(&object)?;
     } else {
-        output::table(&[stats_table(&stats, &key_ids), format_table(&stats, &groups)].concat())?;
+        output::table(&[stats_table(&stats), format_table(&stats, &groups)].concat())?;
         if stats.entries + stats.vacant + stats.failed == 0 {
             owned.note_empty();
         }
@@ -94,7 +94,7 @@ fn estimate(count: u64, sampled: u64, all: u64) -> String {
     }
 }
 
-fn stats_object(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> Value {
+fn stats_object(stats: &Stats) -> Value {
     let mut object = json!({
         "entries": stats.entries,
         "looked_at": stats.looked_at,
@@ -108,18 +108,18 @@ fn stats_object(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> Value {
         "vacant": stats.vacant,
         "failed": stats.failed,
     });
-    if !key_ids.is_empty() {
-        object["key_ids"] = key_ids.iter().map(|(id, count)| (id.to_string(), *count)).collect();
-        object["plain"] = plain_entries(stats, key_ids).into();
+    if !stats.key_ids.is_empty() {
+        object["key_ids"] = stats.key_ids.iter().map(|(id, count)| (id.to_string(), *count)).collect();
+        object["plain"] = plain_entries(stats).into();
     }
     object
 }
 
-fn plain_entries(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> u64 {
-    stats.looked_at.saturating_sub(key_ids.values().sum())
+fn plain_entries(stats: &Stats) -> u64 {
+    stats.looked_at.saturating_sub(stats.key_ids.values().sum())
 }
 
-fn stats_table(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> Vec<[String; 2]> {
+fn stats_table(stats: &Stats) -> Vec<[String; 2]> {
     // Entries outside the sample may have no value either.
     let [all, sampled] = [stats.entries, stats.looked_at].map(|count| count + stats.vacant + stats.failed);
     let estimate = |count| estimate(count, sampled, all);
@@ -136,9 +136,9 @@ fn stats_table(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> Vec<[String; 2]
         lines.extend(counts.iter().map(|(name, count)| (format!("{kind} {name}"), estimate(*count))));
     }
     lines.push(("compressed".to_owned(), estimate(stats.compressed)));
-    if !key_ids.is_empty() {
-        lines.extend(key_ids.iter().map(|(id, count)| (format!("encrypted with {id}"), estimate(*count))));
-        lines.push(("plain".to_owned(), estimate(plain_entries(stats, key_ids))));
+    if !stats.key_ids.is_empty() {
+        lines.extend(stats.key_ids.iter().map(|(id, count)| (format!("encrypted with {id}"), estimate(*count))));
+        lines.push(("plain".to_owned(), estimate(plain_entries(stats))));
     }
     for (what, count) in [("without an envelope", stats.bare), ("being computed", stats.vacant), ("failures", stats.failed)] {
         if count > 0 {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bellwether::cache::contract::{self, GetOptions, WriteOptions};
 use bellwether::Error;
 use bellwether::cache::{Cache, CacheSettings, Caches, EnvelopeChoice, ForeignLayout};
 use bellwether::cbor::difference;
@@ -96,7 +97,7 @@ impl Model {
         let cache = self.open(candidate, None)?;
         // The first call of a component starts an instance, which is no part of a usual call.
         if let Some(first) = sample.measured.first() {
-            cache.set_cbor(KEY, first.value.clone(), None, None).await?;
+            contract::set(&cache, [(KEY, first.value.clone())], None, WriteOptions::default()).await?;
         }
         let (key, mut write, mut read) = (cache.entry_key(KEY).await?, Duration::ZERO, Duration::ZERO);
         let (mut bytes, mut memory) = (0, 0);
@@ -134,9 +135,9 @@ const KEY: &str = "entry";
 /// Returns how long the write and the read took.
 async fn write_and_read(writer: &Cache, reader: &Cache, entry: &Entry) -> anyhow::Result<(Duration, Duration)> {
     let began = Instant::now();
-    writer.set_cbor(KEY, entry.value.clone(), None, None).await?;
+    contract::set(writer, [(KEY, entry.value.clone())], None, WriteOptions::default()).await?;
     let written = Instant::now();
-    let value = reader.get_cbor(KEY, None).await?.unwrap_or_default();
+    let value = contract::only_value(contract::get(reader, &[KEY], GetOptions::default()).await?)?.unwrap_or_default();
     let times = (written - began, written.elapsed());
     if let Some(found) = difference(&entry.value, &value) {
         anyhow::bail!("it changes the value of {:?}: {found}", entry.found.key);

@@ -51,7 +51,7 @@ impl<M: Mode> Cache<M> {
         };
         self.call(|cache| async move {
             let answers = contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined }).await?;
-            Ok(convert::each(answers, reading))
+            Ok(convert::each(answers.into_vec(), reading))
         })
     }
 
@@ -60,8 +60,8 @@ impl<M: Mode> Cache<M> {
         let runtime = Arc::clone(&self.runtime);
         self.call(|cache| async move {
             let (content, wait) = (content.as_deref(), convert::wait(wait));
-            let options = contract::LookupOptions { content, wait, tags: &tags, unreadable: &unreadable };
-            let outcomes = contract::lookup(&cache, &keys, options).await?.into_iter().map(|found| match found {
+            let options = contract::LookupOptions { content, wait, tags: &tags };
+            let outcomes = contract::lookup(&cache, &keys, options, contract::rejecting(&unreadable)).await?.into_iter().map(|found| match found {
                 Found::Hit(value) => Outcome::Hit(value.into()),
                 Found::Vacant(vacancy) => Outcome::Vacant(Vacancy::new(vacancy, &runtime)),
                 Found::Busy => Outcome::Busy,
@@ -73,10 +73,10 @@ impl<M: Mode> Cache<M> {
 
     pub(crate) fn set(&self, entries: Vec<(String, Cbor)>, options: SetOptions<'_>) -> M::Call<Vec<bool>> {
         let SetOptions { content, expire, tags, .. } = options;
-        let entries = entries.into_iter().map(|(key, value)| (key, value.into())).collect();
+        let entries: Vec<_> = entries.into_iter().map(|(key, value)| (key, value.into())).collect();
         self.call(|cache| async move {
             let options = contract::WriteOptions { expire: convert::time(expire), tags: &tags };
-            contract::set(&cache, entries, content.as_deref(), options).await
+            contract::set(&cache, entries, content.as_deref(), options).await.map(contract::List::into_vec)
         })
     }
 
@@ -189,9 +189,9 @@ impl<M: Mode> Vacancy<M> {
         let (vacancies, values): (Vec<_>, Vec<_>) =
             values.into_iter().map(|(vacancy, value)| (Arc::clone(&vacancy.native), value.into())).unzip();
         M::call(runtime, async move {
-            let fills = vacancies.iter().map(Arc::as_ref).zip(values).collect();
-            let fillings = contract::fill(fills, contract::WriteOptions { expire: convert::time(expire), tags: &tags }).await;
-            Ok(convert::each(fillings, |filling| match filling {
+            let fills: Vec<_> = vacancies.iter().map(Arc::as_ref).zip(values).collect();
+            let fillings = contract::fill(&fills, contract::WriteOptions { expire: convert::time(expire), tags: &tags }).await;
+            Ok(convert::each(fillings.into_vec(), |filling| match filling {
                 contract::Filling::Stored => Filling::Stored,
                 contract::Filling::Outdated => Filling::Outdated,
                 contract::Filling::WithoutStore => Filling::WithoutStore,

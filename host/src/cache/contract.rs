@@ -1,7 +1,7 @@
-//! The operations of the contract on entries: one function for each, on CBOR and on lists of keys.
+//! The cache's interface on CBOR. It has the operations of the contract: one function for each, on lists of keys.
 //!
-//! The host calls them for guests, and the SDK for the native tests of guests. Reads stay within the memory of
-//! [`Caches::with_guest_memory`](super::Caches::with_guest_memory), and a value keeps its memory reserved until it is dropped.
+//! Guests, the typed methods of [`Cache`], buckets, the HTTP cache and the program call it. With the caches of a guest, reads stay
+//! within its memory, and a value keeps its memory reserved until it is dropped.
 
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -10,14 +10,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use foldhash::HashSet;
 use futures_util::future::try_join_all;
+use smallvec::{SmallVec, smallvec};
 
 use super::budget::read_memory::Reservation;
 use super::claim::pending::ClaimGuard;
+use super::key::KeyParts;
 use super::pipeline::stage_id;
-use super::read::driver::{Outcome, Request};
+use super::read::driver::Outcome;
 use super::read::rules::Purpose;
 use super::update::revision;
-use super::{CHUNK_CLAIMS, Cache, Decision, Found, Key, Rate, Ttl, Vacancy};
+use super::{CHUNK_CLAIMS, Cache, Content, Decision, Found, Key, Rate, Ttl, Vacancy};
 use crate::clock::Wait;
 use crate::envelope::StageId;
 use crate::error::{Corrupt, Error, Invalid, LossReason, NotHeld};
@@ -29,6 +31,15 @@ pub use super::update::revision::{CborChange, Committed};
 
 /// The most gets that can be joined. Their values have at most 1 MiB together.
 pub const JOINED_GETS: usize = 64;
+
+/// The arguments or results of a call, one for each key. A list of one is not allocated.
+pub type List<T> = SmallVec<[T; 1]>;
+
+/// A key in a list: a text, or a [`Key`].
+pub trait AsKey {
+    /// Its name, and its own content or else that of its call.
+    fn parts_or<'a>(&'a self, of_call: Option<&'a Content>) -> KeyParts<'a>;
+}
 
 /// How entries are read.
 #[derive(Debug, Clone, Copy, Default)]
@@ -49,8 +60,6 @@ pub struct LookupOptions<'a> {
     pub wait: Wait,
     /// The tags of the values to compute.
     pub tags: &'a [String],
-    /// The CRC-32 of each value that the caller cannot decode. Such entries count as missing.
-    pub unreadable: &'a [u32],
 }
 
 /// How values are stored.
@@ -147,68 +156,83 @@ pub struct Revision {
     guard: Mutex<Option<(Weak<AnyGuard>, String)>>,
 }
 
-/// Reads entries, as [`Cache::get_many`] does. For one key, that is what [`Cache::get`] does. Only joined keys have errors of their own.
+/// Reads entries. Only joined keys have errors of their own.
 ///
 /// # Errors
 /// As [`Cache::get_many`]. For joined keys, only for invalid content.
-pub async fn get(cache: &Cache, keys: &[String], options: GetOptions<'_>) -> Result<Vec<Result<Answer, Error>>, Error> {
+pub async fn get(cache: &Cache, keys: &[impl AsKey], options: GetOptions<'_>) -> Result<List<Result<Answer, Error>>, Error> {
     if !options.joined {
         cache.check_count(keys.len())?;
     }
     let content = cache.parse_content(options.content)?;
     let answer = |outcome| Answer::new(cache, outcome);
     if let ([key], false) = (keys, options.joined) {
-        return Ok(vec![Ok(answer(cache.get_one((key, content.as_ref()), true).await?))]);
+        return Ok(smallvec![Ok(answer(cache.get_one(key.parts_or(content.as_ref())).await?))]);
     }
-    let keys: Vec<_> = keys.iter().map(|key| (key.as_str(), content.as_ref())).collect();
+    let keys = parts(keys, content.as_ref());
     // Boxed here and below, so that a call for one entry does not reserve room for these futures.
     Ok(if options.joined {
         Box::pin(cache.get_joined(&keys)).await?.into_iter().map(|outcome| outcome.map(answer)).collect()
     } else {
-        Box::pin(cache.get_list(&keys, true)).await?.into_iter().map(answer).map(Ok).collect()
+        Box::pin(cache.get_list(&keys)).await?.into_iter().map(answer).map(Ok).collect()
     })
 }
 
-/// Looks entries up, as [`Cache::lookup_many`] does. For one key, that is what [`Cache::lookup`] does.
+/// The value of a [`get`] of one key.
+///
+/// # Errors
+/// That of the key.
+pub fn only_value(mut answers: List<Result<Answer, Error>>) -> Result<Option<Bytes>, Error> {
+    Ok(answers.pop().transpose()?.and_then(|answer| answer.deliver().into_value()))
+}
+
+/// Looks entries up. `decode` gets each value with its key. If it fails, the entry is unreadable and counts as missing.
 ///
 /// # Errors
 /// As [`Cache::lookup_many`] and [`Cache::with_tags`].
-pub async fn lookup(cache: &Cache, keys: &[String], options: LookupOptions<'_>) -> Result<Vec<Found<Bytes>>, Error> {
-    let LookupOptions { content, wait, tags, unreadable } = options;
-    let wait = if wait == Wait::UpTo(Duration::ZERO) { Wait::None } else { wait };
-    let request = Request { is_guest: true, ..cache.request(Purpose::Lookup(wait), rejecting(unreadable)) };
-    tagged(cache, tags)?.lookup_cbor_list(keys, content, &request).await
-}
-
-/// Stores values, as [`Cache::set_many`] does. Returns false for each that completed a refresh and was discarded.
-///
-/// # Errors
-/// As [`Cache::set_many`] and [`Cache::with_tags`].
-pub async fn set(
+pub async fn lookup<T>(
     cache: &Cache,
-    entries: Vec<(String, Bytes)>,
-    content: Option<&[u8]>,
-    options: WriteOptions<'_>,
-) -> Result<Vec<bool>, Error> {
-    let cache = tagged(cache, options.tags)?;
-    cache.check_count(entries.len())?;
-    let content = cache.parse_content(content)?;
-    match <[_; 1]>::try_from(entries) {
-        Ok([(key, value)]) => Ok(vec![cache.write(&Key::new(key, content), value, options.expire).await?]),
-        Err(entries) => {
-            let values = entries.iter().map(|(key, value)| ((key.as_str(), content.as_ref()), value.clone()));
-            Box::pin(cache.write_many(values, options.expire)).await
-        }
+    keys: &[impl AsKey],
+    LookupOptions { content, wait, tags }: LookupOptions<'_>,
+    decode: impl Fn(&str, Bytes) -> Result<T, Error>,
+) -> Result<List<Found<T>>, Error> {
+    let purpose = Purpose::Lookup(if wait == Wait::UpTo(Duration::ZERO) { Wait::None } else { wait });
+    let (cache, request) = (tagged(cache, tags)?, cache.request(purpose, decode));
+    cache.check_count(keys.len())?;
+    match (keys, cache.parse_content(content)) {
+        (_, Err(error)) => keys.iter().map(|_| cache.lookup_without_key(purpose, error.clone())).collect(),
+        ([key], Ok(content)) => Ok(smallvec![cache.lookup_one(key.parts_or(content.as_ref()), &request).await?]),
+        (_, Ok(content)) => Box::pin(cache.lookup_list(&parts(keys, content.as_ref()), &request)).await.map(List::from),
     }
 }
 
-/// Fills vacancies, as [`Vacancy::fill_many`] does. A fill can be repeated after an error.
-pub async fn fill(fills: Vec<(&Vacancy, Bytes)>, options: WriteOptions<'_>) -> Vec<Result<Filling, Error>> {
-    let WriteOptions { expire, tags } = options;
-    let filled = match &fills[..] {
-        [(vacancy, value)] if tags.is_empty() => vec![vacancy.fill_cbor(value.clone(), expire).await],
-        [(vacancy, value)] => vec![Box::pin(vacancy.fill_tagged_cbor(value.clone(), expire, tags)).await],
-        fills => Box::pin(Vacancy::fill_many_cbor(fills.to_vec(), expire, tags)).await,
+/// Stores values. Returns false for each that completed a refresh and was discarded.
+///
+/// # Errors
+/// As [`Cache::set_many`] and [`Cache::with_tags`].
+pub async fn set<K: AsKey>(
+    cache: &Cache,
+    entries: impl Into<List<(K, Bytes)>>,
+    content: Option<&[u8]>,
+    options: WriteOptions<'_>,
+) -> Result<List<bool>, Error> {
+    let (cache, mut entries) = (tagged(cache, options.tags)?, entries.into());
+    cache.check_count(entries.len())?;
+    let content = cache.parse_content(content)?;
+    if entries.len() == 1
+        && let Some((key, value)) = entries.pop()
+    {
+        return Ok(smallvec![cache.write(key.parts_or(content.as_ref()), value, options.expire).await?]);
+    }
+    let values = entries.iter().map(|(key, value)| (key.parts_or(content.as_ref()), value.clone()));
+    Box::pin(cache.write_many(values, options.expire)).await.map(List::from)
+}
+
+/// Fills vacancies. A fill can be repeated after an error.
+pub async fn fill(fills: &[(&Vacancy, Bytes)], WriteOptions { expire, tags }: WriteOptions<'_>) -> List<Result<Filling, Error>> {
+    let filled: List<_> = match fills {
+        [(vacancy, value)] => smallvec![vacancy.fill_one(value.clone(), expire, tags).await],
+        fills => Box::pin(Vacancy::fill_list(fills, expire, tags)).await.into(),
     };
     // An SDK gives a value from an outage to later callers too. That of a stand-in may have been invalidated by now.
     let filling = |vacancy: &Vacancy, is_stored| match (is_stored, vacancy.is_claimed() || vacancy.is_stand_in) {
@@ -293,16 +317,18 @@ pub async fn commit(revision: &Revision, change: CborChange, options: WriteOptio
 /// As [`Cache::increment`] and [`Cache::with_tags`].
 pub async fn apply(
     cache: &Cache,
-    key: &str,
+    key: &impl AsKey,
     content: Option<&[u8]>,
     operation: CborOperation,
     options: WriteOptions<'_>,
 ) -> Result<Applied, Error> {
-    let (cache, key) = (tagged(cache, options.tags)?, Key::new(key, cache.parse_content(content)?));
+    let (cache, content) = (tagged(cache, options.tags)?, cache.parse_content(content)?);
+    let (name, content) = key.parts_or(content.as_ref());
+    let key = Key::new(name, content.cloned());
     let is_done = match operation {
-        CborOperation::Increment(by) => return cache.increment(key, by, options.expire).await.map(Applied::Sum),
-        CborOperation::Touch => cache.touch(key, options.expire).await?,
-        CborOperation::SetIfAbsent(value) => cache.set_cbor_if_absent(&key, value, options.expire).await?,
+        CborOperation::Increment(by) => return cache.add(&key, by, options.expire).await.map(Applied::Sum),
+        CborOperation::Touch => cache.restart_expiry(&key, options.expire).await?,
+        CborOperation::SetIfAbsent(value) => cache.write_if_absent(&key, value, options.expire).await?,
     };
     Ok(if is_done { Applied::Done } else { Applied::Skipped })
 }
@@ -310,7 +336,7 @@ pub async fn apply(
 /// Uses a key of a rate limiter.
 ///
 /// # Errors
-/// As [`take`].
+/// As [`Caches::rate_limiter`](super::Caches::rate_limiter) and [`RateLimiter::take`](super::RateLimiter::take).
 pub async fn limit(cache: &Cache, key: &str, action: LimitAction, rate: Option<Rate>) -> Result<Decision, Error> {
     let limiter = cache.rate_limiter(rate)?;
     match action {
@@ -320,14 +346,6 @@ pub async fn limit(cache: &Cache, key: &str, action: LimitAction, rate: Option<R
     }
 }
 
-/// Takes units from a key of a rate limiter.
-///
-/// # Errors
-/// As [`Caches::rate_limiter`](super::Caches::rate_limiter) and [`RateLimiter::take`](super::RateLimiter::take).
-pub async fn take(cache: &Cache, key: &str, cost: u32, rate: Option<Rate>) -> Result<Decision, Error> {
-    cache.rate_limiter(rate)?.take(key, cost).await
-}
-
 /// Which values the cache can store.
 #[must_use]
 pub fn value_form(cache: &Cache) -> ValueForm {
@@ -335,6 +353,26 @@ pub fn value_form(cache: &Cache) -> ValueForm {
         StageId::NONE => ValueForm::Bytes,
         StageId::JSON => ValueForm::Json,
         _ => ValueForm::Any,
+    }
+}
+
+impl WriteOptions<'_> {
+    /// Without further tags.
+    #[must_use]
+    pub fn expiring(expire: Option<Duration>) -> Self {
+        Self { expire, tags: &[] }
+    }
+}
+
+impl AsKey for Key<'_> {
+    fn parts_or<'a>(&'a self, of_call: Option<&'a Content>) -> KeyParts<'a> {
+        (self.name(), self.content().or(of_call))
+    }
+}
+
+impl<T: AsRef<str>> AsKey for T {
+    fn parts_or<'a>(&'a self, of_call: Option<&'a Content>) -> KeyParts<'a> {
+        (self.as_ref(), of_call)
     }
 }
 
@@ -385,10 +423,9 @@ impl Answer {
         self.reading == Reading::Deferred
     }
 
-    /// The size of the value in bytes.
-    #[must_use]
-    pub fn size(&self) -> usize {
-        if let Reading::Hit(value) = &self.reading { value.len() } else { 0 }
+    /// The value, if there is one.
+    pub(super) fn value(&self) -> Option<&Bytes> {
+        if let Reading::Hit(value) = &self.reading { Some(value) } else { None }
     }
 
     /// The value for the caller. If the get has claimed the entry, the caller's next set completes the refresh.
@@ -409,12 +446,16 @@ impl Reading {
     }
 }
 
+fn parts<'a>(keys: &'a [impl AsKey], of_call: Option<&'a Content>) -> Vec<KeyParts<'a>> {
+    keys.iter().map(|key| key.parts_or(of_call)).collect()
+}
+
 fn tagged<'a>(cache: &'a Cache, tags: &[String]) -> Result<Cow<'a, Cache>, Error> {
     Ok(if tags.is_empty() { Cow::Borrowed(cache) } else { Cow::Owned(cache.with_tags(tags)?) })
 }
 
-/// Reads the value of a key as it is, unless it has one of these checksums.
-fn rejecting(checksums: &[u32]) -> impl Fn(&str, Bytes) -> Result<Bytes, Error> + use<> {
+/// The `decode` of a [`lookup`] that leaves values as they are. Those with one of these CRC-32s are unreadable.
+pub fn rejecting(checksums: &[u32]) -> impl Fn(&str, Bytes) -> Result<Bytes, Error> + use<> {
     let checksums: HashSet<u32> = checksums.iter().copied().collect();
     move |key, value| {
         let is_rejected = !checksums.is_empty() && checksums.contains(&crc32fast::hash(&value));

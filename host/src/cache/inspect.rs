@@ -53,6 +53,7 @@ pub struct Listing {
 
 /// An entry of a cache, as it was found in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct FoundEntry {
     /// Its key. With an identity that is not built in, the text that this identity returned.
     pub key: String,
@@ -62,6 +63,8 @@ pub struct FoundEntry {
     pub stored: String,
     /// Its details, if they were read.
     pub about: Option<EntryDetails>,
+    /// How long it lives; `None` if it has no value, or its details were not read.
+    pub lifetime: Option<Lifetime>,
 }
 
 impl FoundEntry {
@@ -109,11 +112,12 @@ pub enum EntryForm {
 
 /// Totals of a cache.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
 pub struct Stats {
     /// How many entries there are. One that is written or deleted meanwhile may be counted or not. Outside the sample, this
     /// includes placeholders, failures, and entries of other programs.
     pub entries: u64,
-    /// How many of them are in the sample; everything from `bytes` to `bare` is about those.
+    /// How many of them are in the sample; everything from `bytes` to `key_ids` is about those.
     pub looked_at: u64,
     /// Their size in bytes, envelopes and payloads together, without keys and the server's overhead.
     pub bytes: u64,
@@ -129,6 +133,8 @@ pub struct Stats {
     pub compressed: u64,
     /// How many have no envelope.
     pub bare: u64,
+    /// How many values each encryption key has. The other values are plain. Counting them needs no keys.
+    pub key_ids: BTreeMap<KeyId, u64>,
     /// How many placeholders for values that are being computed were found in the sample, in addition to the entries.
     pub vacant: u64,
     /// How many failures of computations, likewise.
@@ -144,7 +150,7 @@ impl Cache {
     /// cache, and leaves entries that were invalidated by a tag, which it does not return, for the next reader to delete.
     ///
     /// # Errors
-    /// As [`Cache::get_cbor`].
+    /// As [`Cache::get`].
     pub async fn peek_cbor(&self, key: &str, content: Option<&[u8]>) -> Result<Option<Peeked>, Error> {
         let key = Key::new(key, self.parse_content(content)?);
         let peek = async { self.peek_stored(&self.inner.store, &self.stored_key(key.parts()).await?).await };
@@ -155,7 +161,7 @@ impl Cache {
     /// another cache. Like the listing, the read does not count as a use of the entry when a server chooses what to evict.
     ///
     /// # Errors
-    /// As [`Cache::get_cbor`].
+    /// As [`Cache::get`].
     pub async fn peek_entry(&self, entry: &FoundEntry) -> Result<Option<Peeked>, Error> {
         let pipeline = &self.inner.pipeline;
         if !entry.stored.strip_prefix(&pipeline.key_prefix).is_some_and(|rest| is_entry(rest) && pipeline.owns(rest)) {
@@ -218,32 +224,17 @@ impl Cache {
     /// # Errors
     /// [`Error::Invalid`] for an invalid pattern, [`Error::Limit`] for one that is too long, and [`Error::Unavailable`].
     pub async fn list(&self, pattern: &str, limit: usize) -> Result<Listing, Error> {
-        let (listing, _) = self.list_with_lifetimes(pattern, limit).await?;
-        Ok(listing)
-    }
-
-    /// [`Cache::list`] with the lifetime of each entry, in the order of the entries; `None` for one without a value.
-    ///
-    /// # Errors
-    /// As [`Cache::list`].
-    pub async fn list_with_lifetimes(&self, pattern: &str, limit: usize) -> Result<(Listing, Vec<Option<Lifetime>>), Error> {
         let (hint, matches) = self.inner.pipeline.key_filter(Glob::new(pattern)?);
         let which = Browse { prefix: &self.inner.pipeline.key_prefix, hint: &hint, chosen: &matches, closely: u64::MAX };
         let mut found = BTreeMap::new();
         let mut collect = |batch: Vec<ScannedEntry>| {
-            found.extend(batch.into_iter().map(|scanned| {
-                let details = scanned.about.as_ref();
-                let lifetime = details.and_then(|details| self.entry_lifetime(&details.head, details.ttl));
-                (scanned.key, (scanned.about, lifetime))
-            }));
+            found.extend(batch.into_iter().map(|scanned| (scanned.key, scanned.about)));
             if found.len() > limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         self.wait_for_fills().await;
         self.inner.store.browse(which, &mut collect).await?;
         let more = found.len() > limit;
-        let found = found.into_iter().take(limit);
-        let (entries, lifetimes) = found.map(|(key, (details, lifetime))| (self.found_entry(key, details), lifetime)).unzip();
-        Ok((Listing { entries, more }, lifetimes))
+        Ok(Listing { entries: found.into_iter().take(limit).map(|(key, details)| self.found_entry(key, details)).collect(), more })
     }
 
     /// Counts all entries, including those that were invalidated by a tag and are still in the store, and reads the details of
@@ -252,17 +243,9 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`].
     pub async fn stats(&self, sample: u64) -> Result<Stats, Error> {
-        Ok(self.stats_with_key_ids(sample).await?.0)
-    }
-
-    /// [`Cache::stats`], and how many values of the sample each encryption key has. The other values are plain. It needs no keys.
-    ///
-    /// # Errors
-    /// As [`Cache::stats`].
-    pub async fn stats_with_key_ids(&self, sample: u64) -> Result<(Stats, BTreeMap<KeyId, u64>), Error> {
         let matches = |rest: &str| is_entry(rest) && self.inner.pipeline.owns(rest);
         let which = Browse { prefix: &self.inner.pipeline.key_prefix, hint: &Glob::any(), chosen: &matches, closely: sample };
-        let (mut stats, mut key_ids) = (Stats::default(), BTreeMap::new());
+        let mut stats = Stats::default();
         let mut counted = HashSet::new();
         let hasher = RandomState::new();
         let mut count = |batch: Vec<ScannedEntry>| {
@@ -272,7 +255,7 @@ impl Cache {
                 }
                 if let Some(id) = about.as_ref().filter(|about| !has_no_value(&about.head)).and_then(|about| key_id(&about.head))
                 {
-                    *key_ids.entry(id).or_default() += 1;
+                    *stats.key_ids.entry(id).or_default() += 1;
                 }
                 match about {
                     Some(details) => self.add_to_stats(&mut stats, key, &details),
@@ -283,7 +266,7 @@ impl Cache {
         };
         self.wait_for_fills().await;
         self.inner.store.browse(which, &mut count).await?;
-        Ok((stats, key_ids))
+        Ok(stats)
     }
 
     fn add_to_stats(&self, stats: &mut Stats, key: String, details: &ScannedDetails) {
@@ -317,7 +300,8 @@ impl Cache {
     fn found_entry(&self, stored: String, details: Option<ScannedDetails>) -> FoundEntry {
         let rest = stored.get(self.inner.pipeline.key_prefix.len()..).unwrap_or_default();
         let (key, content) = self.inner.pipeline.original_key(rest);
-        FoundEntry { key, content, about: details.map(|details| self.entry_details(&details)), stored }
+        let lifetime = details.as_ref().and_then(|details| self.entry_lifetime(&details.head, details.ttl));
+        FoundEntry { key, content, about: details.map(|details| self.entry_details(&details)), lifetime, stored }
     }
 
     fn entry_details(&self, details: &ScannedDetails) -> EntryDetails {

@@ -16,6 +16,7 @@ use crate::store::{Entry, EntryStore};
 
 mod batch;
 mod builder;
+mod cbor_calls;
 mod compute;
 mod custom_stages;
 #[cfg(feature = "encryption")]
@@ -68,8 +69,8 @@ impl Cache {
     }
 
     async fn guest_lookup_many(&self, keys: &[String], wait: Duration, unreadable: &[u32]) -> Result<Vec<Found<Bytes>>, Error> {
-        let options = contract::LookupOptions { wait: contract::wait_of(wait), unreadable, ..Default::default() };
-        contract::lookup(self, keys, options).await
+        let options = contract::LookupOptions { wait: contract::wait_of(wait), ..Default::default() };
+        contract::lookup(self, keys, options, contract::rejecting(unreadable)).await.map(contract::List::into_vec)
     }
 }
 

@@ -16,7 +16,7 @@ use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call};
 use super::lock::GuardEntry;
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
-use crate::cache::contract::{self, Answer, Committed, JOINED_GETS, Revision, WriteOptions};
+use crate::cache::contract::{self, Answer, List, Committed, JOINED_GETS, Revision, WriteOptions};
 use crate::cache::{Cache, Found, Vacancy};
 use crate::error::{Error, Invalid, Limit};
 use crate::lock::contract::AnyGuard;
@@ -77,7 +77,7 @@ struct FailureReport {
 }
 
 /// What a get has read for each key. An answer is delivered last, because the guest may drop the call before it has the answer.
-type Answers = Vec<Result<Answer, Error>>;
+type Answers = List<Result<Answer, Error>>;
 
 /// Adds the interface to a linker.
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T>) -> wasmtime::Result<()> {
@@ -184,7 +184,7 @@ async fn read_joined(
     let keys: Vec<_> = keys.into_iter().zip(&shares).filter_map(|(key, share)| share.is_ok().then_some(key)).collect();
     // Without keys, the call has no share of any quota.
     let answers = if keys.is_empty() {
-        Vec::new()
+        List::new()
     } else {
         let reading =
             async move { contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: true }).await };
@@ -214,8 +214,8 @@ async fn lookup(
     let _observed = guest.observe_entry_wait(&call.native, &keys);
     let found = call.perform_waiting(&mut guest, move |cache| async move {
         let options =
-            contract::LookupOptions { content: content.as_deref(), wait: wait.into(), tags: &tags, unreadable: &unreadable };
-        contract::lookup(&cache, &keys, options).await
+            contract::LookupOptions { content: content.as_deref(), wait: wait.into(), tags: &tags };
+        contract::lookup(&cache, &keys, options, contract::rejecting(&unreadable)).await
     });
     let found = found.await?;
     guest.with(|mut view| {
@@ -237,11 +237,12 @@ async fn set(
 ) -> Result<Vec<bool>, Failure> {
     let bytes = sizes(entries.iter().map(|(key, value)| key.len() + value.len())) + size(content.as_ref()) + text_sizes(&tags);
     let call = Call::begin(&mut guest, &this, bytes)?;
-    let entries = entries.into_iter().map(|(key, value)| (key, Bytes::from(value))).collect();
+    let entries: List<_> = entries.into_iter().map(|(key, value)| (key, Bytes::from(value))).collect();
     call.perform(|cache| async move {
         contract::set(&cache, entries, content.as_deref(), WriteOptions { expire: time(expire), tags: &tags }).await
     })
     .await
+    .map(List::into_vec)
 }
 
 async fn ttl(
@@ -378,8 +379,8 @@ async fn fill(
     // If the call is refused, the vacancies never see their values, and have to be told.
     let call = call.inspect_err(|refusal| vacancies.iter().for_each(|vacancy| vacancy.not_shared(refusal)))?;
     let fillings = call.perform(|vacancies| async move {
-        let fills = vacancies.iter().zip(values).map(|(vacancy, (_, value))| (&**vacancy, Bytes::from(value))).collect();
-        Ok(contract::fill(fills, WriteOptions { expire: time(expire), tags: &tags }).await)
+        let fills: Vec<_> = vacancies.iter().zip(values).map(|(vacancy, (_, value))| (&**vacancy, Bytes::from(value))).collect();
+        Ok(contract::fill(&fills, WriteOptions { expire: time(expire), tags: &tags }).await)
     });
     Ok(fillings.await?.into_iter().map(|filling| filling.map(Into::into).map_err(|error| guest.told(error))).collect())
 }

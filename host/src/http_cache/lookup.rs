@@ -1,5 +1,6 @@
 //! Finds the stored response for a request, or has this request get it for all.
 
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ use super::options::HttpCacheOptions;
 use super::status::ForwardReason;
 use super::uri::IgnoredParameters;
 use super::vary::EntryAddress;
+use crate::cache::contract::{self, GetOptions, LookupOptions};
+use crate::clock::Wait;
 use crate::cache::{Cache, Found, Vacancy};
 use crate::clock::after;
 use crate::error::Error;
@@ -160,12 +163,17 @@ impl ResponseStore {
 
     /// Reads an entry. Only a request whose response can be shared is to compute it if it is missing. `None` after the deadline.
     async fn read(&self, place: &EntryAddress, shares: bool, deadline: Instant) -> Result<Option<Found<Bytes>>, Error> {
-        let content = place.content.as_deref();
         if !shares {
-            let value = Box::pin(self.cache.get_cbor(&place.key, content)).await?;
-            return Ok(Some(value.map_or(Found::Busy, Found::Hit)));
+            return Ok(Some(Box::pin(self.value_at(place)).await?.map_or(Found::Busy, Found::Hit)));
         }
-        Box::pin(timeout_at(deadline, self.cache.lookup_cbor(&place.key, content, Duration::MAX))).await.ok().transpose()
+        let options = LookupOptions { content: place.content.as_deref(), wait: Wait::Forever, tags: &[] };
+        let lookup = contract::lookup(&self.cache, slice::from_ref(&place.key), options, |_, value| Ok(value));
+        Ok(Box::pin(timeout_at(deadline, lookup)).await.ok().transpose()?.and_then(|mut found| found.pop()))
+    }
+
+    pub(super) async fn value_at(&self, place: &EntryAddress) -> Result<Option<Bytes>, Error> {
+        let options = GetOptions { content: place.content.as_deref(), joined: false };
+        contract::only_value(contract::get(&self.cache, slice::from_ref(&place.key), options).await?)
     }
 
     async fn begin(&self, vacancy: Vacancy, place: EntryAddress, miss: ForwardReason, asked: u64) -> Answer {

@@ -15,6 +15,7 @@ use bellwether_tests::commands::Counting;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::cbor_calls::CborCalls as _;
 use crate::shared_servers::CLUSTER;
 
 #[tokio::test]

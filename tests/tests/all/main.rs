@@ -4,6 +4,8 @@
 //! `long_runs` has the further cases of a model, or a long herd.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "../../shared/cbor_calls.rs"]
+mod cbor_calls;
 mod addresses;
 mod attempts;
 mod cache_backlog;

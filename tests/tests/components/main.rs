@@ -1,6 +1,8 @@
 //! Tests of guests and stages that are components, built from source and run by the library.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "../../shared/cbor_calls.rs"]
+mod cbor_calls;
 mod code_cache;
 mod compiled;
 mod dynamic_calls;

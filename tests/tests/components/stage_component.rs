@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use crate::cbor_calls::CborCalls as _;
 use crate::compiled::{code_cache, compiled};
 
 static ENGINE: LazyLock<StageEngine> = LazyLock::new(|| engine(256));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use bellwether::cache::contract::{self, Filling, WriteOptions};
 use bellwether::cache::Cache;
 use bellwether::envelope::digests;
 use bellwether::error::{Corrupt, Error, Invalid};
@@ -14,6 +15,7 @@ use bellwether::{Runtime, RuntimeBuilder};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use crate::cbor_calls::CborCalls as _;
 use crate::compiled::{code_cache, compiled, compiled_bytes};
 
 /// The value that the stages of [`build`] can store.
@@ -268,7 +270,7 @@ async fn operation_goes_on_with_the_new_build_if_only_that_can_read_the_entry() 
     });
     tokio::time::sleep(Duration::from_millis(50)).await;
     runtime.replace_stage_and_format("mine", wasm(2), "b").await.unwrap();
-    assert!(vacancy.fill_cbor(cbor(&VALUE), None).await.unwrap());
+    assert_eq!(contract::fill(&[(&vacancy, cbor(&VALUE))], WriteOptions::default()).await[..], [Ok(Filling::Stored)]);
     let bellwether::cache::Found::Hit(value) = waiting.await.unwrap().unwrap() else { panic!() };
     assert_eq!(value, cbor(&VALUE));
 }

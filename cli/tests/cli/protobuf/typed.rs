@@ -9,6 +9,7 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::cbor_calls::CborCalls as _;
 use super::*;
 
 const PROTO3: &str = r#"

@@ -310,7 +310,7 @@ mod tests {
     fn caches(bytes: usize) -> Caches {
         let limits = CacheLimits { value_bytes: 64 * KIB, batch_bytes: 256 * KIB, ..CacheLimits::default() };
         let caches = Caches::new(Arc::new(MemoryStore::new())).with_defaults(CacheSettings::default().limits(limits)).unwrap();
-        caches.with_guest_memory(bytes as u64)
+        caches.for_guest(bytes as u64)
     }
 
     fn memory(cache: &Cache) -> &Arc<ReadMemory> {
@@ -390,7 +390,6 @@ mod tests {
         let mut full = Reservation::of(Some(memory(&cache)));
         assert!(full.try_reserve(usize::MAX));
         assert!(cache.guest_get("noise").now_or_never().is_none());
-        assert!(cache.get_cbor("noise", None).await.unwrap().is_some(), "callers in Rust have no limit");
     }
 
     #[tokio::test]
@@ -413,7 +412,7 @@ mod tests {
         assert_eq!(free(memory(&writer)), 100, "a lookup that waits has no memory");
         let mut full = Reservation::of(Some(memory(&writer)));
         assert!(full.try_reserve(60 * KIB));
-        vacancy.fill_cbor(cbor::wrap_bytes(&noise(60 * KIB)).into(), None).await.unwrap();
+        vacancy.fill_one(cbor::wrap_bytes(&noise(60 * KIB)).into(), None, &[]).await.unwrap();
         sleep(Duration::from_secs(5)).await;
         assert!(!waiting.is_finished(), "there is no memory for the value");
         drop(full);

@@ -116,17 +116,7 @@ impl Vacancy {
     /// Those of [`Cache::set`]. After [`Error::Unavailable`] it is not known whether the value was stored; after any other error
     /// it was not.
     pub async fn fill<T: Serialize + ?Sized>(self, value: &T, expire: Option<Duration>) -> Result<bool, Error> {
-        let fill = async { self.fill_cbor(self.encode(value)?, expire).await };
-        self.end_with(fill.await).await
-    }
-
-    /// [`Vacancy::fill`] with a value that is CBOR. It can be repeated after an error; after an answer it returns false.
-    ///
-    /// # Errors
-    /// As [`Vacancy::fill`].
-    #[doc(hidden)]
-    pub async fn fill_cbor(&self, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
-        self.fill_for(value, self.cache.inner.expiry.lifetime(expire), &self.cache.tags).await
+        self.fill_tagged(value, expire, None::<&str>).await
     }
 
     /// [`Vacancy::fill`] with tags that became known during the computation, in addition to those of the cache on which the
@@ -145,25 +135,17 @@ impl Vacancy {
         expire: Option<Duration>,
         tags: impl IntoIterator<Item = S>,
     ) -> Result<bool, Error> {
-        let fill = async { self.fill_tagged_cbor(self.encode(value)?, expire, tags).await };
+        let tags: Vec<_> = tags.into_iter().map(|tag| tag.as_ref().to_owned()).collect();
+        let fill = async { self.fill_one(self.encode(value)?, expire, &tags).await };
         self.end_with(fill.await).await
     }
 
-    /// [`Vacancy::fill_tagged`] with a value that is CBOR. It can be repeated after an error; after an answer it returns false.
-    ///
-    /// # Errors
-    /// As [`Vacancy::fill_tagged`].
-    #[doc(hidden)]
-    pub async fn fill_tagged_cbor<S: AsRef<str>>(
-        &self,
-        value: Bytes,
-        expire: Option<Duration>,
-        tags: impl IntoIterator<Item = S>,
-    ) -> Result<bool, Error> {
-        let given = tags.into_iter().map(|tag| tag.as_ref().to_owned());
-        let tags =
-            check_tags(self.cache.tags.iter().cloned().chain(given)).inspect_err(|error| self.cache.count_not_stored(error))?;
-        self.fill_for(value, self.cache.inner.expiry.lifetime(expire), &tags).await
+    /// Stores a value with further tags. That can be repeated after an error; after an answer it returns false.
+    pub(in crate::cache) async fn fill_one(&self, value: Bytes, expire: Option<Duration>, tags: &[String]) -> Result<bool, Error> {
+        let cache = &self.cache;
+        let all_tags = (!tags.is_empty()).then(|| check_tags(cache.tags.iter().chain(tags))).transpose();
+        let all_tags = all_tags.inspect_err(|error| cache.count_not_stored(error))?;
+        self.fill_for(value, cache.inner.expiry.lifetime(expire), all_tags.as_deref().unwrap_or(&cache.tags)).await
     }
 
     /// [`Vacancy::fill`] for many vacancies, in one pipeline for each server. Returns the result of each, in their order: one value
@@ -177,24 +159,22 @@ impl Vacancy {
             (vacancy, value)
         };
         let encoded: Vec<_> = fills.into_iter().map(encode).collect();
-        let fills = encoded.iter().filter_map(|(vacancy, value)| Some((vacancy, value.clone().ok()?))).collect();
-        let mut filled = Self::fill_many_cbor(fills, expire, &[]).await.into_iter();
+        let fills: Vec<_> = encoded.iter().filter_map(|(vacancy, value)| Some((vacancy, value.clone().ok()?))).collect();
+        let mut filled = Self::fill_list(&fills, expire, &[]).await.into_iter();
         let result = |(_, value): &(Self, Result<Bytes, Error>)| value.clone().and_then(|_| filled.next().unwrap_or(Ok(false)));
         let results: Vec<_> = encoded.iter().map(result).collect();
         Self::end_all(&encoded, &results).await;
         results
     }
 
-    /// [`Vacancy::fill_many`] with values that are CBOR, and with further tags for all of them as for [`Vacancy::fill_tagged`]. A
-    /// fill can be repeated after an error; after an answer it returns false.
-    #[doc(hidden)]
-    pub async fn fill_many_cbor(
-        fills: Vec<(&Self, Bytes)>,
+    /// [`Vacancy::fill_one`] for many vacancies.
+    pub(in crate::cache) async fn fill_list(
+        fills: &[(&Self, Bytes)],
         expire: Option<Duration>,
         tags: &[String],
     ) -> Vec<Result<bool, Error>> {
         let mut results = vec![Ok(false); fills.len()];
-        let (mut rest, mut open) = (&fills[..], &mut results[..]);
+        let (mut rest, mut open) = (fills, &mut results[..]);
         while let Some((first, _)) = rest.first() {
             let cache = &first.cache;
             let is_alike = |other: &Cache| Arc::ptr_eq(&cache.inner, &other.inner) && cache.tags == other.tags;
@@ -294,18 +274,8 @@ impl Vacancy {
     /// [`Error::Unavailable`] and [`Error::Limit`] as by [`Vacancy::fail`]: the failure may then not be recorded, and the next
     /// caller tries at once. Those of [`Cache::get`] if the value cannot be read.
     pub async fn computation_failed<T: DeserializeOwned>(self, why: &str) -> Result<Option<T>, Error> {
-        let value = self.end_with(self.computation_failed_cbor(why).await).await?;
+        let (_, value) = self.end_with(self.report_failure(why).await).await?;
         value.map(|value| self.cache.value_from_cbor(&value)).transpose()
-    }
-
-    /// [`Vacancy::computation_failed`] with the value as CBOR. It can be repeated after an error; after an answer it returns no
-    /// value. If no failure was recorded, the next caller tries when the vacancy is dropped.
-    ///
-    /// # Errors
-    /// As [`Vacancy::computation_failed`].
-    #[doc(hidden)]
-    pub async fn computation_failed_cbor(&self, why: &str) -> Result<Option<Bytes>, Error> {
-        Ok(self.report_failure(why).await?.1)
     }
 
     /// Reports a failure as the settings say. Returns false if the entry was set or deleted meanwhile, and the value to use in place

@@ -199,9 +199,9 @@ impl Cache {
 }
 
 async fn fill(encoded: impl AsRef<[(Vacancy, Bytes)]>) {
-    let fills = encoded.as_ref().iter().map(|(vacancy, value)| (vacancy, value.clone())).collect();
+    let fills: Vec<_> = encoded.as_ref().iter().map(|(vacancy, value)| (vacancy, value.clone())).collect();
     // The fills count and log their own errors.
-    let results = Vacancy::fill_many_cbor(fills, None, &[]).await;
+    let results = Vacancy::fill_list(&fills, None, &[]).await;
     Vacancy::end_all(encoded.as_ref(), &results).await;
 }
 

@@ -222,19 +222,19 @@ impl Vacancy {
     /// The fill counts and logs its own errors.
     async fn store_computed(self: &Arc<Self>, value: Bytes, expire: Option<Duration>) {
         let Some(pending) = PendingFill::begin(&self.cache, std::iter::once((&**self, &value))) else {
-            return drop(self.end_with(self.fill_cbor(value, expire).await).await);
+            return drop(self.end_with(self.fill_one(value, expire, &[]).await).await);
         };
         pending.spawn(|| {
             let (vacancy, value) = (Arc::clone(self), value.clone());
-            Box::pin(async move { drop(vacancy.end_with(vacancy.fill_cbor(value, expire).await).await) })
+            Box::pin(async move { drop(vacancy.end_with(vacancy.fill_one(value, expire, &[]).await).await) })
         });
     }
 
     /// The value to return in place of a computation's error, if there is one.
     pub(super) async fn value_despite<T: DeserializeOwned>(&self, error: &str) -> Option<T> {
         let cache = &self.cache;
-        let value = self.end_with(self.computation_failed_cbor(error).await).await;
-        let value = value.and_then(|value| value.map(|value| cache.value_from_cbor(&value)).transpose());
+        let value = self.end_with(self.report_failure(error).await).await;
+        let value = value.and_then(|(_, value)| value.map(|value| cache.value_from_cbor(&value)).transpose());
         value.unwrap_or_else(|why| {
             let (tenant, cache) = (cache.tenant(), cache.name());
             tracing::warn!(tenant, cache, error = %why, "a failed computation is not recorded, or the stale value not read");

@@ -46,8 +46,6 @@ pub(in crate::cache) struct Request<R> {
     pub(in crate::cache) purpose: Purpose,
     /// Turns the value of a caller's key into the caller's type. If it fails in a lookup, the entry is unreadable.
     pub(in crate::cache) read: R,
-    /// A guest reads within its memory. Callers in Rust have no limit, even with the caches of a guest.
-    pub(in crate::cache) is_guest: bool,
     /// Once the values have this many bytes, there is no room for more.
     pub(in crate::cache) max_bytes: usize,
     /// When the call began. It can use the result of any computation from then on.
@@ -143,7 +141,7 @@ impl Cache {
     /// The request of a caller in Rust.
     pub(in crate::cache) fn request<T, R: Fn(&str, Bytes) -> Result<T, Error>>(&self, purpose: Purpose, read: R) -> Request<R> {
         let began = self.inner.ongoing.in_process.now();
-        Request { purpose, read, began, is_guest: false, max_bytes: self.inner.pipeline.limits.batch_bytes }
+        Request { purpose, read, began, max_bytes: self.inner.pipeline.limits.batch_bytes }
     }
 
     /// Reads one entry, as a list of one. A copy in this process and a fresh hit are returned at once.
@@ -163,7 +161,7 @@ impl Cache {
         Box::pin(async move {
             let rules = self.rules(request.purpose, 1);
             let (key, mut entry) = self.entry(rules, name, named);
-            let (mut reserved, mut invalidated) = (Reservation::of(self.memory_of(request)), None);
+            let (mut reserved, mut invalidated) = (Reservation::of(self.inner.read_memory.as_ref()), None);
             if near.is_none() && matches!(entry.progress.action(), Action::Read) {
                 let (event, value) = self.read_shared(&key, request.purpose, &mut reserved, &mut invalidated).await;
                 if let (Event::Read(stored, _), Some(value)) = (&event, value) {
@@ -246,10 +244,6 @@ impl Cache {
         Rules { purpose, is_alone: keys == 1, is_retry: false, computes_without_store, replaces_unreadable }
     }
 
-    fn memory_of<R>(&self, request: &Request<R>) -> Option<&Arc<ReadMemory>> {
-        self.inner.read_memory.as_ref().filter(|_| request.is_guest)
-    }
-
     /// What a read has found, and for how long its value can be copied.
     pub(super) fn read_event(&self, fetched: Fetched, purpose: Purpose) -> (Event, Option<CopyLifetime>) {
         match fetched {
@@ -328,7 +322,7 @@ impl<'a, 'n> Call<'a, 'n> {
         entries: &'a mut [Entry<'n>],
         near: Option<&'a NearCache>,
     ) -> Self {
-        let memory = cache.memory_of(request);
+        let memory = cache.inner.read_memory.as_ref();
         let has_window = rules.wait().is_some() && request.max_bytes < usize::MAX;
         let window = if has_window { cache.inner.read_window.get() } else { usize::MAX };
         let reserved = Reservation::default();

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::driver::{Outcome, Request};
 use super::rules::Purpose;
+use crate::cache::contract::{self, GetOptions, only_value};
 use crate::cache::key::{KeyParts, first_positions};
 use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key, Ttl};
@@ -23,9 +24,10 @@ impl Cache {
     /// [`Cache::lookup`] or [`Cache::get_or_try_insert_with`], which give each its own [`Vacancy`](crate::cache::Vacancy).
     ///
     /// # Errors
-    /// [`Invalid::Type`] if the value is not a `T`, and those of [`Cache::get_cbor`].
+    /// [`Invalid::Type`] if the value is not a `T`, [`Error::Invalid`] for an invalid key, [`Error::Limit`] for one that is too large,
+    /// [`Error::Unavailable`], [`Error::Stage`] if a stage fails, and [`Error::Corrupt`] if the entry cannot be read.
     pub async fn get<T: DeserializeOwned>(&self, key: impl Into<Key<'_>>) -> Result<Option<T>, Error> {
-        let value = self.read(&key.into()).await?;
+        let value = only_value(contract::get(self, &[key.into()], GetOptions::default()).await?)?;
         value.map(|value| self.value_from_cbor(&value)).transpose()
     }
 
@@ -38,41 +40,25 @@ impl Cache {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<T>>, Error> {
-        let keys = self.collect_batch(keys.into_iter().map(Into::into))?;
-        self.read_many(keys.iter().map(Key::parts).collect(), |value| self.value_from_cbor(&value)).await
+        let keys: Vec<Key<'_>> = self.collect_batch(keys.into_iter().map(Into::into))?;
+        let answers = contract::get(self, &keys, GetOptions::default()).await?;
+        let mut values = Vec::with_capacity(answers.len());
+        for answer in &answers {
+            values.push(answer.as_ref().map_err(Clone::clone)?.value().map(|value| self.value_from_cbor(value)).transpose()?);
+        }
+        // Nothing fails from here on, so the caller learns which values it is to compute.
+        answers.into_iter().flatten().for_each(|answer| drop(answer.deliver()));
+        Ok(values)
     }
 
     /// Returns the bytes of an entry that was set by [`Cache::set_bytes`], or of any CBOR byte string; `None` if there is no
     /// entry.
     ///
     /// # Errors
-    /// [`Invalid::NotByteString`] for any other value, and those of [`Cache::get_cbor`].
+    /// [`Invalid::NotByteString`] for any other value, and those of [`Cache::get`].
     pub async fn get_bytes(&self, key: impl Into<Key<'_>>) -> Result<Option<Bytes>, Error> {
-        let value = self.read(&key.into()).await?;
+        let value = only_value(contract::get(self, &[key.into()], GetOptions::default()).await?)?;
         value.map(|value| cbor::unwrap_bytes(&value).ok_or_else(|| Invalid::NotByteString.into())).transpose()
-    }
-
-    /// Returns the value of an entry as CBOR; `None` if there is none.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] for an invalid key or content, [`Error::Limit`] for one that is too large, [`Error::Unavailable`],
-    /// [`Error::Stage`] if a stage fails, and [`Error::Corrupt`] if the entry cannot be read.
-    #[doc(hidden)]
-    pub async fn get_cbor(&self, key: &str, content: Option<&[u8]>) -> Result<Option<Bytes>, Error> {
-        self.read(&Key::new(key, self.parse_content(content)?)).await
-    }
-
-    /// Returns the values of many entries as CBOR, in the order of the keys.
-    ///
-    /// # Errors
-    /// [`crate::error::Limit::Count`] for too many keys, [`crate::error::Limit::Size`] for more than
-    /// [`CacheLimits::batch_bytes`](crate::cache::CacheLimits::batch_bytes) of values, and those of [`Cache::get_cbor`]; one unreadable entry fails the whole
-    /// call.
-    #[doc(hidden)]
-    pub async fn get_many_cbor(&self, keys: &[String], content: Option<&[u8]>) -> Result<Vec<Option<Bytes>>, Error> {
-        self.check_count(keys.len())?;
-        let content = self.parse_content(content)?;
-        self.read_many(keys.iter().map(|key| (key.as_str(), content.as_ref())).collect(), Ok).await
     }
 
     /// Whether an entry exists. One that was invalidated by a tag does not; the next reader deletes it.
@@ -102,57 +88,19 @@ impl Cache {
         Ok(if self.any_invalidated(&tags).await? { Ttl::Absent } else { ttl })
     }
 
-    async fn read(&self, key: &Key<'_>) -> Result<Option<Bytes>, Error> {
-        Ok(self.deliver(self.get_one(key.parts(), false).await?))
-    }
-
-    async fn read_many<T>(
-        &self,
-        keys: Vec<KeyParts<'_>>,
-        convert: impl Fn(Bytes) -> Result<T, Error>,
-    ) -> Result<Vec<Option<T>>, Error> {
-        let (mut values, mut claims) = (Vec::with_capacity(keys.len()), Vec::new());
-        for outcome in self.get_list(&keys, false).await? {
-            values.push(match outcome {
-                Outcome::Hit(value) => Some(convert(value)?),
-                Outcome::Miss(Some(claim)) => {
-                    claims.push(claim);
-                    None
-                }
-                _ => None,
-            });
-        }
-        // Nothing fails from here on, so the caller learns which values it is to compute.
-        for claim in claims {
-            self.accept_claim(*claim);
-        }
-        Ok(values)
-    }
-
-    /// The value for the caller of a get. From now on the caller is responsible for a claim.
-    fn deliver(&self, outcome: Outcome<Bytes>) -> Option<Bytes> {
-        match outcome {
-            Outcome::Hit(value) => return Some(value),
-            Outcome::Miss(Some(claim)) => self.accept_claim(*claim),
-            _ => {}
-        }
-        None
-    }
-
     /// The get of one key.
     pub(in crate::cache) fn get_one<'a>(
         &'a self,
         key: KeyParts<'a>,
-        is_guest: bool,
     ) -> impl Future<Output = Result<Outcome<Bytes>, Error>> + 'a {
-        let get = async move { self.read_one(key, &Request { is_guest, ..self.request(Purpose::Get, as_cbor) }).await };
+        let get = async move { self.read_one(key, &self.request(Purpose::Get, as_cbor)).await };
         self.timed(Operation::Get, get)
     }
 
     /// The get of many keys. Each is read once: a large entry would otherwise be sent many times, before its size could be counted.
-    pub(in crate::cache) async fn get_list(&self, keys: &[KeyParts<'_>], is_guest: bool) -> Result<Vec<Outcome<Bytes>>, Error> {
+    pub(in crate::cache) async fn get_list(&self, keys: &[KeyParts<'_>]) -> Result<Vec<Outcome<Bytes>>, Error> {
         let get = async {
-            let (request, firsts) = (Request { is_guest, ..self.request(Purpose::Get, as_cbor) }, first_positions(keys));
+            let (request, firsts) = (self.request(Purpose::Get, as_cbor), first_positions(keys));
             let is_first = |position: &usize| firsts.get(*position) == Some(position);
             let distinct: Vec<_> = (0..keys.len()).filter(is_first).filter_map(|position| keys.get(position).copied()).collect();
             let mut read = self.read_list(&distinct, &request).await?.into_iter();
@@ -175,7 +123,7 @@ impl Cache {
 
     /// The gets of independent tasks of a guest. Each counts as a call, unless it is left to a get of its own.
     pub(in crate::cache) async fn get_joined(&self, keys: &[KeyParts<'_>]) -> Result<Vec<Result<Outcome<Bytes>, Error>>, Error> {
-        let request = Request { is_guest: true, max_bytes: usize::MAX, ..self.request(Purpose::JoinedGet, as_cbor) };
+        let request = Request { max_bytes: usize::MAX, ..self.request(Purpose::JoinedGet, as_cbor) };
         let began = Instant::now();
         let span = self.span(Operation::Get);
         let outcomes = spans::in_span(span.clone(), one_build(self.read_list(keys, &request))).await?;
@@ -192,6 +140,6 @@ impl Cache {
 
 /// Reads a value as the CBOR that it is.
 #[allow(clippy::unnecessary_wraps, reason = "other ways to read a value can fail")]
-pub(super) fn as_cbor(_key: &str, value: Bytes) -> Result<Bytes, Error> {
+fn as_cbor(_key: &str, value: Bytes) -> Result<Bytes, Error> {
     Ok(value)
 }

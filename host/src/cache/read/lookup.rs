@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::driver::{Outcome, Request};
-use super::get::as_cbor;
 use super::rules::Purpose;
+use crate::cache::contract::{self, LookupOptions};
 use crate::cache::key::KeyParts;
 use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key, Vacancy};
@@ -50,8 +50,9 @@ impl Cache {
     /// [`Cache::get_or_try_insert_with`]. [`Limit::StoreFull`](crate::error::Limit::StoreFull) if there is no value and the store has no memory left to record a
     /// claim: the caller can compute the value all the same, but many others may do so too.
     pub async fn lookup<T: DeserializeOwned>(&self, key: impl Into<Key<'_>>, wait: Duration) -> Result<Found<T>, Error> {
-        let request = self.request(Purpose::Lookup(wait_of(wait)), |_, value| self.value_from_cbor(&value));
-        self.lookup_one(key.into().parts(), &request).await
+        let options = LookupOptions { wait: wait_of(wait), ..LookupOptions::default() };
+        let mut found = contract::lookup(self, &[key.into()], options, |_, value| self.value_from_cbor(&value)).await?;
+        Ok(found.pop().unwrap_or(Found::Busy))
     }
 
     /// [`Cache::lookup`] for many entries at once: returns what it finds, in the order of the keys. Compute the values of all
@@ -74,58 +75,11 @@ impl Cache {
         wait: Duration,
     ) -> Result<Vec<Found<T>>, Error> {
         let keys: Vec<Key<'_>> = self.collect_batch(keys.into_iter().map(Into::into))?;
-        let keys: Vec<_> = keys.iter().map(Key::parts).collect();
-        let request = self.request(Purpose::Lookup(wait_of(wait)), |_, value| self.value_from_cbor(&value));
-        self.lookup_list(&keys, &request).await
+        let options = LookupOptions { wait: wait_of(wait), ..LookupOptions::default() };
+        Ok(contract::lookup(self, &keys, options, |_, value| self.value_from_cbor(&value)).await?.into_vec())
     }
 
-    /// [`Cache::lookup`] with the value as CBOR.
-    ///
-    /// # Errors
-    /// As [`Cache::lookup`].
-    #[doc(hidden)]
-    pub async fn lookup_cbor(&self, key: &str, content: Option<&[u8]>, wait: Duration) -> Result<Found<Bytes>, Error> {
-        let request = self.request(Purpose::Lookup(wait_of(wait)), as_cbor);
-        match self.parse_content(content) {
-            Ok(content) => self.lookup_one((key, content.as_ref()), &request).await,
-            Err(error) => self.lookup_without_key(request.purpose, error),
-        }
-    }
-
-    /// [`Cache::lookup_many`] with the values as CBOR.
-    ///
-    /// # Errors
-    /// As [`Cache::lookup_many`].
-    #[doc(hidden)]
-    pub async fn lookup_many_cbor(
-        &self,
-        keys: &[String],
-        content: Option<&[u8]>,
-        wait: Duration,
-    ) -> Result<Vec<Found<Bytes>>, Error> {
-        self.lookup_cbor_list(keys, content, &self.request(Purpose::Lookup(wait_of(wait)), as_cbor)).await
-    }
-
-    /// A lookup of keys with content that is not checked yet.
-    pub(in crate::cache) async fn lookup_cbor_list<R: Fn(&str, Bytes) -> Result<Bytes, Error>>(
-        &self,
-        keys: &[String],
-        content: Option<&[u8]>,
-        request: &Request<R>,
-    ) -> Result<Vec<Found<Bytes>>, Error> {
-        self.check_count(keys.len())?;
-        match (keys, self.parse_content(content)) {
-            (_, Err(error)) => keys.iter().map(|_| self.lookup_without_key(request.purpose, error.clone())).collect(),
-            ([key], Ok(content)) => Ok(vec![self.lookup_one((key, content.as_ref()), request).await?]),
-            (_, Ok(content)) => {
-                let keys: Vec<_> = keys.iter().map(|key| (key.as_str(), content.as_ref())).collect();
-                // Boxed, so that a call for one entry does not reserve room for this future.
-                Box::pin(self.lookup_list(&keys, request)).await
-            }
-        }
-    }
-
-    fn lookup_one<'a, T: 'a, R: Fn(&str, Bytes) -> Result<T, Error>>(
+    pub(in crate::cache) fn lookup_one<'a, T: 'a, R: Fn(&str, Bytes) -> Result<T, Error>>(
         &'a self,
         key: KeyParts<'a>,
         request: &'a Request<R>,
@@ -148,7 +102,7 @@ impl Cache {
         self.timed(Operation::LookupMany, lookup).await
     }
 
-    fn lookup_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Found<T>, Error> {
+    pub(in crate::cache) fn lookup_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Found<T>, Error> {
         self.read_without_key(purpose, error).map(Outcome::into_found)
     }
 

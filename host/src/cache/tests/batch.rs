@@ -242,7 +242,7 @@ async fn batch_makes_and_reads_copies() {
 #[tokio::test(start_paused = true)]
 async fn batch_of_a_guest_stays_within_its_memory_and_the_size_of_a_call() {
     let limits = CacheLimits { value_bytes: 4096, batch_bytes: 4096, ..CacheLimits::default() };
-    let caches = caches().with_defaults(CacheSettings::default().limits(limits)).unwrap().with_guest_memory(1024);
+    let caches = caches().with_defaults(CacheSettings::default().limits(limits)).unwrap().for_guest(1024);
     let cache = caches.cache("pages").open().unwrap();
     for key in ["a", "b", "c"] {
         cache.set(key, &key.repeat(3000), None).await.unwrap();
@@ -266,7 +266,7 @@ async fn batch_calls_can_be_spawned() {
         assert_eq!(cache.get_or_insert_many_with(&names, lengths).await.unwrap(), [1, 1]);
         let found = cache.guest_lookup_many(&keys("c"), SECOND, &[]).await.unwrap();
         let [Found::Vacant(vacancy)] = &found[..] else { panic!("c is set") };
-        assert_eq!(Vacancy::fill_many_cbor(vec![(vacancy, vec![1].into())], None, &keys("t")).await, [Ok(true)]);
+        assert_eq!(Vacancy::fill_list(&[(vacancy, vec![1].into())], None, &keys("t")).await, [Ok(true)]);
         let Some(Found::Vacant(vacancy)) = cache.lookup_many::<u8, _>(["d"], SECOND).await.unwrap().pop() else {
             panic!("d is set")
         };

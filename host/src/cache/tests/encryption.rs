@@ -121,7 +121,8 @@ async fn encryption_is_turned_on_without_losing_a_count() {
     }
     plain.set("b", &5, None).await.unwrap();
     assert!(matches!(refuses.increment("b", 1, None).await, Err(Error::Corrupt(Corrupt::NotEncrypted { .. }))));
-    let (stats, key_ids) = plain.stats_with_key_ids(9).await.unwrap();
+    let stats = plain.stats(9).await.unwrap();
+    let key_ids = stats.key_ids.clone();
     assert_eq!((stats.entries, key_ids, reads.get("b").await), (2, [(key(1).id(), 1)].into(), Ok(Some(5))));
     let Ok(Found::Vacant(vacancy)) = plain.lookup::<u8>("c", Duration::ZERO).await else { panic!("no vacancy") };
     vacancy.fail("forged", HOUR).await.unwrap();
@@ -137,7 +138,7 @@ async fn reencryption_keeps_values_expiries_and_tags() {
     }
     sleep(HOUR / 2).await;
     assert!(matches!(cache.reencrypt().await, Err(Error::Corrupt(Corrupt::UnknownEncryptionKey { .. }))));
-    assert_eq!(cache.stats_with_key_ids(9).await.unwrap().1, [(key(2).id(), 3), (key(3).id(), 1)].into());
+    assert_eq!(cache.stats(9).await.unwrap().key_ids, [(key(2).id(), 3), (key(3).id(), 1)].into());
     for name in ["a", "b", "c"] {
         assert_eq!((cache.get(name).await, cache.ttl(name).await), (Ok(Some(page(1))), Ok(Ttl::Remaining(HOUR / 2))));
     }

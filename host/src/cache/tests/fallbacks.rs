@@ -188,7 +188,7 @@ async fn poll_is_counted_only_if_a_notification_is_missing() {
                 "plain set" => cache.set("a", &1, None).await.unwrap(),
                 "lost" => put(&store, computed.seal(&[1]).unwrap()).await,
                 // The vacancy is only borrowed, because its drop would notify the waiter too.
-                _ => assert!(vacancy.fill_cbor(Bytes::from_static(&[1]), None).await.unwrap()),
+                _ => assert!(vacancy.fill_one(Bytes::from_static(&[1]), None, &[]).await.unwrap()),
             }
         };
         assert_eq!(tokio::join!(cache.get_or_insert_with("a", || async { 2 }), write).0, Ok(1));
@@ -259,7 +259,7 @@ async fn damaged_entry_does_not_pass_a_long_lease_to_its_placeholder() {
 
 #[tokio::test]
 async fn empty_entry_is_replaced_by_a_guest_that_is_short_of_memory() {
-    let cache = Caches::new(store()).with_guest_memory(1 << 20).cache("pages").compressor("none").open().unwrap();
+    let cache = Caches::new(store()).for_guest(1 << 20).cache("pages").compressor("none").open().unwrap();
     cache.set("large", &"x".repeat(200_000), None).await.unwrap();
     let _keeps_memory = cache.guest_lookup("large", Duration::ZERO).await.unwrap();
     cache.inner.store.set(&Entry { key: KEY.into(), bytes: Bytes::new() }, None).await.unwrap();

@@ -28,14 +28,14 @@ async fn vacancy(cache: &Cache) -> Vacancy {
 
 #[tokio::test(start_paused = true)]
 async fn joined_gets_have_their_own_errors_and_defer_large_and_stale_values() {
-    let cache = caches().with_guest_memory(1 << 30).cache("pages").herd(HERD).open().unwrap();
+    let cache = caches().for_guest(1 << 30).cache("pages").herd(HERD).open().unwrap();
     cache.set("a", &1, None).await.unwrap();
     cache.set("s", &1, Some(SECOND)).await.unwrap();
     cache.set("l", &"x".repeat(20_000), None).await.unwrap();
     cache.inner.store.set(&Entry { key: cache.entry_key("c").await.unwrap(), bytes: "damaged".into() }, None).await.unwrap();
     sleep(2 * SECOND).await;
     assert_eq!(get(&cache, "acnslsa", true).await, "hemdddh");
-    assert!(contract::get(&cache, &["s".into(), "c".into()], GetOptions::default()).await.is_err());
+    assert!(contract::get(&cache, &["s", "c"], GetOptions::default()).await.is_err());
     cache.inner.ongoing.claims.background.wait_idle().await;
     assert_eq!(get(&cache, "anslsa", false).await, "hmmhmh");
     assert_eq!(get(&cache, "s", true).await, "h", "another caller refreshes it");
@@ -72,8 +72,8 @@ async fn guest_set_says_which_refreshes_were_discarded() {
     assert_eq!(get(&cache, "abc", false).await, "mmm");
     cache.delete_many(&["b".into(), "c".into()], None).await.unwrap();
     let set = async |keys: &str| {
-        let entries = keys.chars().map(|key| (key.into(), vec![2].into())).collect();
-        contract::set(&cache, entries, None, WriteOptions::default()).await.unwrap()
+        let entries: Vec<_> = keys.chars().map(|key| (key.to_string(), vec![2].into())).collect();
+        contract::set(&cache, entries, None, WriteOptions::default()).await.unwrap().into_vec()
     };
     assert_eq!((set("nnab").await, set("c").await), (vec![true, true, true, false], vec![false]));
 }
@@ -90,6 +90,6 @@ async fn guest_failure_without_a_pause_hands_the_task_on_before_the_drop() {
             contract::fail(&first, "it is down", None).await.unwrap()
         };
         let (second, _) = tokio::time::timeout(5 * SECOND, async { tokio::join!(vacancy(&cache), fail) }).await.unwrap();
-        assert_eq!(contract::fill(vec![(&second, vec![1].into())], WriteOptions::default()).await, [Ok(filling)]);
+        assert_eq!(contract::fill(&[(&second, vec![1].into())], WriteOptions::default()).await[..], [Ok(filling)]);
     }
 }

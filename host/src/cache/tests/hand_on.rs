@@ -79,7 +79,7 @@ async fn voided_value_reaches_waiters_only_if_it_is_cbor() {
         let fill = async {
             let (second, ()) = tokio::join!(vacancy(&cache), sleep(SECOND).map(|()| drop(first)));
             cache.invalidate_tag("import").await.unwrap();
-            assert_eq!(second.fill_cbor(Bytes::from_static(value), None).await, Ok(false));
+            assert_eq!(second.fill_one(Bytes::from_static(value), None, &[]).await, Ok(false));
         };
         let (found, ()) = tokio::join!(biased; cache.lookup_cbor("a", None, Duration::MAX), fill);
         assert_eq!(matches!(found.unwrap(), Found::Hit(_)), is_shared);

@@ -91,7 +91,8 @@ async fn lifetime_tells_stale_from_expired() {
     let lifetime = Lifetime { fresh: Some(9 * SECOND), kept: Some(HOUR + 9 * SECOND) };
     assert_eq!(cache.lifetime("k").await.unwrap(), Some(lifetime));
     assert_eq!(cache.ttl("k").await.unwrap(), Ttl::Remaining(HOUR + 9 * SECOND));
-    let (listing, lifetimes) = cache.list_with_lifetimes("*", 10).await.unwrap();
+    let listing = cache.list("*", 10).await.unwrap();
+    let lifetimes: Vec<_> = listing.entries.iter().map(|entry| entry.lifetime).collect();
     assert_eq!(listing.entries.iter().map(|entry| &*entry.key).collect::<Vec<_>>(), ["for ever", "k"]);
     assert_eq!(lifetimes, [Some(Lifetime { fresh: None, kept: None }), Some(lifetime)]);
 
@@ -112,5 +113,5 @@ async fn lifetime_without_herd_protection_is_the_ttl() {
     // A placeholder is not an entry.
     let _vacancy = cache.lookup::<u8>("vacant", SECOND).await.unwrap();
     assert_eq!(cache.lifetime("vacant").await.unwrap(), None);
-    assert_eq!(cache.list_with_lifetimes("vacant", 10).await.unwrap().1, [None]);
+    assert_eq!(cache.list("vacant", 10).await.unwrap().entries[0].lifetime, None);
 }

@@ -192,11 +192,11 @@ async fn failed_computation_lets_the_next_caller_try() {
 async fn failed_fill_can_be_repeated_or_left_to_others() {
     let [here, there] = both();
     let mut kept = vacancy(&here, Duration::ZERO).await;
-    let refused = kept.fill_cbor(Bytes::from_static(b"\xff"), None).await;
+    let refused = kept.fill_one(Bytes::from_static(b"\xff"), None, &[]).await;
     assert!(matches!(refused, Err(Error::Invalid(Invalid::Cbor { .. }))));
     assert!(busy(&there, Duration::ZERO).await);
-    assert!(kept.fill_cbor(Bytes::from_static(b"\x01"), None).await.unwrap());
-    assert!(!kept.fill_cbor(Bytes::from_static(b"\x02"), None).await.unwrap(), "the vacancy is filled already");
+    assert!(kept.fill_one(Bytes::from_static(b"\x01"), None, &[]).await.unwrap());
+    assert!(!kept.fill_one(Bytes::from_static(b"\x02"), None, &[]).await.unwrap(), "the vacancy is filled already");
     assert_eq!(hit(&there, Duration::ZERO).await, 1);
     assert!(here.delete("a").await.unwrap());
     kept = vacancy(&here, Duration::ZERO).await;

@@ -121,8 +121,8 @@ async fn max_wait_outlasts_a_second_computation_that_hangs_or_is_dropped() {
 async fn max_wait_tells_a_guest_not_to_share_its_value_with_later_callers() {
     let cache = process(&Arc::default(), MAX_WAIT);
     let (_hung, second) = (hang(&cache, "a").await, hang(&cache, "a").await);
-    let filled = contract::fill(vec![(&second, Bytes::from_static(&[1]))], contract::WriteOptions::default()).await;
-    assert_eq!(filled, [Ok(contract::Filling::Outdated)]);
+    let filled = contract::fill(&[(&second, Bytes::from_static(&[1]))], contract::WriteOptions::default()).await;
+    assert_eq!(filled[..], [Ok(contract::Filling::Outdated)]);
 }
 
 #[tokio::test(start_paused = true)]

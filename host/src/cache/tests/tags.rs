@@ -196,8 +196,8 @@ async fn value_is_not_stored_if_its_tag_was_invalidated_meanwhile() {
     tokio::time::advance(SECOND).await;
     assert!(!there.invalidate_tag("x").await.unwrap());
     tokio::time::advance(SECOND).await;
-    assert!(!kept.fill_tagged_cbor(Bytes::from_static(b"\x03"), None, ["x"]).await.unwrap());
-    assert!(!kept.fill_tagged_cbor(Bytes::from_static(b"\x03"), None, ["y"]).await.unwrap(), "it had its answer");
+    assert!(!kept.fill_one(Bytes::from_static(b"\x03"), None, &["x".into()]).await.unwrap());
+    assert!(!kept.fill_one(Bytes::from_static(b"\x03"), None, &["y".into()]).await.unwrap(), "it had its answer");
     let kept = vacancy(&here).await;
     tokio::time::advance(SECOND).await;
     there.invalidate_tag("z").await.unwrap();
@@ -362,9 +362,9 @@ async fn invalid_tags_are_refused() {
         Found::Vacant(vacancy) => vacancy,
         other => panic!("{other:?}"),
     };
-    let refused = kept.fill_tagged_cbor(Bytes::from_static(b"\x01"), None, many[..15].iter()).await;
+    let refused = kept.fill_one(Bytes::from_static(b"\x01"), None, &many[..15]).await;
     assert!(matches!(refused, Err(Error::Limit(Limit::Count { max: 16, .. }))), "there are two already");
-    assert!(kept.fill_tagged_cbor(Bytes::from_static(b"\x01"), None, many[..14].iter()).await.unwrap());
+    assert!(kept.fill_one(Bytes::from_static(b"\x01"), None, &many[..14]).await.unwrap());
 
     let bare = CacheSettings::default().envelope(EnvelopeChoice::None);
     let bare = caches().cache("bare").settings(bare).open().unwrap();

@@ -90,7 +90,7 @@ async fn tenant_without_requests_fills_its_vacancy_and_fails_no_other_waiter() {
 async fn tenant_requests_take_turns_except_in_an_outage() {
     let (store, platform) = platform();
     let caches = limited(&platform, "a", TenantQuotas::default().requests_at_once(1)).1;
-    let (native, cache) = (caches.cache("c").open().unwrap(), caches.with_guest_memory(1 << 30).cache("c").open().unwrap());
+    let (native, cache) = (caches.cache("c").open().unwrap(), caches.for_guest(1 << 30).cache("c").open().unwrap());
     let reads = |count| join_all((0..count).map(|_| cache.get_many::<u8, _>(["k"])));
     store.fail(Op::GetMany, Fault::Late(SECOND), usize::MAX);
     let mut unpolled = Box::pin(native.get_many::<u8, _>(["k"]));

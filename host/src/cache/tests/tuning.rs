@@ -143,8 +143,8 @@ async fn vacancy_fails_once() {
     assert_eq!(computes(&cache, 1).await, Ok(1));
     pass(10 * SECOND).await;
     let Found::Vacant(vacancy) = cache.lookup::<u8>("a", Duration::ZERO).await.unwrap() else { panic!("it is due") };
-    assert_eq!(vacancy.computation_failed_cbor("no luck").await.unwrap().as_deref(), Some(&b"\x01"[..]));
-    assert_eq!(vacancy.computation_failed_cbor("no luck").await.unwrap(), None);
+    assert_eq!(vacancy.report_failure("no luck").await.unwrap().1.as_deref(), Some(&b"\x01"[..]));
+    assert_eq!(vacancy.report_failure("no luck").await.unwrap().1, None);
     assert!(!vacancy.fail("no luck", SECOND).await.unwrap() && !vacancy.fill(&2, None).await.unwrap());
 }
 

@@ -98,7 +98,7 @@ enum Role<T> {
 
 impl Cache {
     /// See [`Cache::increment`].
-    pub(super) fn add<'a>(&'a self, key: &'a Key<'_>, by: i64, expire: Option<Duration>) -> Reply<'a, i64> {
+    pub(in crate::cache) fn add<'a>(&'a self, key: &'a Key<'_>, by: i64, expire: Option<Duration>) -> Reply<'a, i64> {
         let add = async move {
             let (deadline, lifetime) = (self.update_deadline(), self.inner.expiry.exact_lifetime(expire)?);
             let key = self.stored_key(key.parts()).await?;

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::revision::{CborChange, Committed, Revision};
+use super::contract::{self, Applied, CborOperation, WriteOptions};
 use super::metrics::Operation;
 use super::{Cache, Key};
 use crate::error::Error;
@@ -185,13 +186,11 @@ impl Cache {
         value: &T,
         expire: Option<Duration>,
     ) -> Result<bool, Error> {
-        let value = self.value_to_cbor(value)?;
-        self.set_cbor_if_absent(&key.into(), value, expire).await
+        let operation = CborOperation::SetIfAbsent(self.value_to_cbor(value)?);
+        Ok(contract::apply(self, &key.into(), None, operation, WriteOptions::expiring(expire)).await? == Applied::Done)
     }
 
-    /// [`Cache::set_if_absent`] for a value that is CBOR.
-    #[doc(hidden)]
-    pub async fn set_cbor_if_absent(&self, key: &Key<'_>, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
+    pub(super) async fn write_if_absent(&self, key: &Key<'_>, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
         let set = async {
             let deadline = self.update_deadline();
             self.inner.expiry.exact_lifetime(expire)?;

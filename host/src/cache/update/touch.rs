@@ -17,7 +17,7 @@ use crate::store::{Reply, TouchOutcome, TouchRequest};
 
 impl Cache {
     /// See [`Cache::touch`].
-    pub(super) fn restart_expiry<'a>(&'a self, key: &'a Key<'_>, expire: Option<Duration>) -> Reply<'a, bool> {
+    pub(in crate::cache) fn restart_expiry<'a>(&'a self, key: &'a Key<'_>, expire: Option<Duration>) -> Reply<'a, bool> {
         let touch = async move {
             let (deadline, EntryLifetime { due, kept }) = (self.update_deadline(), self.inner.expiry.exact_lifetime(expire)?);
             let key = self.stored_key(key.parts()).await?;

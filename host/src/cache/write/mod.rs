@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::claim::answer::{Answer, AnswerOptions, AnsweredClaim, Payload};
 use super::claim::pending::PendingClaim;
+use super::contract::{self, WriteOptions};
 use super::freshness::EntryLifetime;
 use super::key::KeyParts;
 use super::metrics::Operation;
@@ -31,15 +32,17 @@ impl Cache {
     /// the times of [`Herd`](super::Herd). Sets by clones of the handle count as well, in whichever task: see [`Cache::get`].
     ///
     /// # Errors
-    /// [`Invalid::Type`](crate::error::Invalid::Type) if the value cannot be CBOR, and those of [`Cache::set_cbor`].
+    /// [`Invalid::Type`](crate::error::Invalid::Type) if the value cannot be CBOR, [`Error::Invalid`] for an invalid key or expiry,
+    /// [`Error::Limit`] for a key or value that is too large, [`Error::Denied`] for an expiry that is pinned to another value,
+    /// [`Error::Unavailable`], and [`Error::Stage`] if a stage fails.
     pub async fn set<T: Serialize + ?Sized>(
         &self,
         key: impl Into<Key<'_>>,
         value: &T,
         expire: Option<Duration>,
     ) -> Result<(), Error> {
-        let value = self.value_to_cbor(value)?;
-        self.write(&key.into(), value, expire).await.map(drop)
+        let entry = (key.into(), self.value_to_cbor(value)?);
+        contract::set(self, [entry], None, WriteOptions::expiring(expire)).await.map(drop)
     }
 
     /// Stores many values. If a key occurs several times, its last value counts. After an error, some may have been stored.
@@ -54,53 +57,22 @@ impl Cache {
     ) -> Result<(), Error> {
         let entries = entries.into_iter().map(|(key, value)| Ok((key.into(), self.value_to_cbor(&value)?)));
         let entries = self.collect_batch(entries)?.into_iter().collect::<Result<Vec<(Key<'_>, Bytes)>, Error>>()?;
-        self.write_many(entries.iter().map(|(key, value)| (key.parts(), value.clone())), expire).await.map(drop)
+        contract::set(self, entries, None, WriteOptions::expiring(expire)).await.map(drop)
     }
 
     /// Stores bytes as they are, as a CBOR byte string.
     ///
     /// # Errors
-    /// Those of [`Cache::set_cbor`].
+    /// Those of [`Cache::set`].
     pub async fn set_bytes(&self, key: impl Into<Key<'_>>, bytes: &[u8], expire: Option<Duration>) -> Result<(), Error> {
-        self.write(&key.into(), cbor::wrap_bytes(bytes).into(), expire).await.map(drop)
-    }
-
-    /// Stores a value that is CBOR for `expire`; `None`: for as long as the cache's default says.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] for an invalid key, content, value or expiry, [`Error::Limit`] for one that is too large,
-    /// [`Error::Denied`] for an expiry that is pinned to another value, [`Error::Unavailable`], and [`Error::Stage`] if a stage
-    /// fails.
-    #[doc(hidden)]
-    pub async fn set_cbor(&self, key: &str, value: Bytes, content: Option<&[u8]>, expire: Option<Duration>) -> Result<(), Error> {
-        self.write(&Key::new(key, self.parse_content(content)?), value, expire).await.map(drop)
-    }
-
-    /// Stores many values that are CBOR. If a key occurs several times, its last value counts. After an error, some may have been
-    /// stored.
-    ///
-    /// # Errors
-    /// [`crate::error::Limit::Count`] for too many entries, [`crate::error::Limit::Size`] for more than
-    /// [`super::CacheLimits::batch_bytes`] of values, and those of [`Cache::set_cbor`].
-    #[doc(hidden)]
-    pub async fn set_many_cbor(
-        &self,
-        entries: Vec<(String, Bytes)>,
-        content: Option<&[u8]>,
-        expire: Option<Duration>,
-    ) -> Result<(), Error> {
-        self.check_count(entries.len())?;
-        let content = self.parse_content(content)?;
-        self.write_many(entries.iter().map(|(key, value)| ((key.as_str(), content.as_ref()), value.clone())), expire)
-            .await
-            .map(drop)
+        contract::set(self, [(key.into(), cbor::wrap_bytes(bytes).into())], None, WriteOptions::expiring(expire)).await.map(drop)
     }
 
     /// Returns false if the value answered a claim and was discarded.
-    pub(super) async fn write(&self, key: &Key<'_>, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
+    pub(super) async fn write(&self, key: KeyParts<'_>, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
         let write = async {
             let lifetime = self.inner.expiry.lifetime(expire)?;
-            let key = self.stored_key(key.parts()).await?;
+            let key = self.stored_key(key).await?;
             if let Some(claim) = &self.pending_claim(&key, Instant::now()) {
                 let (claim, mut result) = (AnsweredClaim::OfGet(claim), Ok(false));
                 let answer = Answer { key: &key, claim, payload: Payload::Cbor(&value), lifetime, result: &mut result };

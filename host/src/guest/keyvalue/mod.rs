@@ -13,7 +13,7 @@ use super::convert::Failure;
 use super::grant::Grant;
 use super::rights::Granted;
 use super::view::{BellwetherCtxView, BellwetherView, HasBellwether};
-use crate::cache::contract::{self, GetOptions};
+use crate::cache::contract::{self, GetOptions, WriteOptions};
 use crate::cache::{Cache, KeyPage};
 use crate::cbor;
 use crate::error::{Denied, Error, Invalid};
@@ -136,8 +136,7 @@ impl BellwetherCtxView<'_> {
     async fn get_value(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<Option<Vec<u8>>, Failure> {
         let call = Call::begin(&mut self.caller(), this, key.len())?;
         let answers = call.perform(|bucket| async move { contract::get(&bucket.0, &[key], GetOptions::default()).await }).await?;
-        let value = answers.into_iter().next().transpose()?.and_then(|answer| answer.deliver().into_value());
-        Ok(value.as_ref().map(plain).transpose()?)
+        Ok(contract::only_value(answers)?.as_ref().map(plain).transpose()?)
     }
 
     async fn set_value(&mut self, this: &Resource<BucketEntry>, key: String, value: Vec<u8>) -> Result<(), Failure> {
@@ -184,8 +183,8 @@ impl BellwetherCtxView<'_> {
 
     async fn set_values(&mut self, this: &Resource<BucketEntry>, values: Vec<(String, Vec<u8>)>) -> Result<(), Failure> {
         let call = Call::begin(&mut self.caller(), this, sizes(values.iter().map(|(key, value)| key.len() + value.len())))?;
-        let values = values.into_iter().map(|(key, value)| (key, Bytes::from(cbor::wrap_bytes(&value)))).collect();
-        call.perform(|bucket| async move { bucket.0.set_many_cbor(values, None, None).await }).await
+        let values: Vec<_> = values.into_iter().map(|(key, value)| (key, Bytes::from(cbor::wrap_bytes(&value)))).collect();
+        call.perform(|bucket| async move { contract::set(&bucket.0, values, None, WriteOptions::default()).await.map(drop) }).await
     }
 
     async fn delete_values(&mut self, this: &Resource<BucketEntry>, keys: Vec<String>) -> Result<(), Failure> {

@@ -10,6 +10,7 @@ use bellwether::stage::Stages;
 use bellwether::stage::component::{StageEngine, StageEngineOptions, StageLimits};
 use bellwether::store::StoreBuilder;
 
+use crate::cache::cbor_calls::CborCalls as _;
 use super::{KEY, document_value, get, near, prepare, throughput};
 use crate::measure::{Figure, median, micros};
 use crate::report::Report;

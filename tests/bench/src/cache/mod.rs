@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 
+use crate::cache::cbor_calls::CborCalls as _;
 use crate::cached::Cached;
 use crate::counted;
 use crate::document::document;
@@ -19,6 +20,8 @@ use crate::measure::{Figure, in_turn_async, median};
 use crate::report::Report;
 
 #[cfg(feature = "components")]
+#[path = "../../../shared/cbor_calls.rs"]
+mod cbor_calls;
 pub(crate) mod components;
 mod compute;
 mod compute_many;

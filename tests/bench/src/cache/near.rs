@@ -7,6 +7,7 @@ use bellwether::cache::{Cache, CacheSettings, Caches, NearLimits, StageChoice};
 use bellwether::store::StoreBuilder;
 use redis::aio::MultiplexedConnection;
 
+use crate::cache::cbor_calls::CborCalls as _;
 use super::{KEY, document_text, document_value, raw_get};
 use crate::cached::Cached;
 use crate::measure::{Figure, each, median, micros, percentile};

@@ -94,7 +94,7 @@ async fn encrypted_entry_of_a_tenant_is_decrypted_by_libsodium() {
     let cache = tenant.caches().cache("cards").serializer("none").open().unwrap();
     for (tags, value) in [(&[][..], MARK.to_owned()), (&["a tag that is longer than the head of a scan"], MARK.repeat(100))] {
         cache.with_tags(tags).unwrap().set_bytes("7", value.as_bytes(), None).await.unwrap();
-        assert_eq!(cache.stats_with_key_ids(9).await.unwrap().1, [(key.id(), 1)].into());
+        assert_eq!(cache.stats(9).await.unwrap().key_ids, [(key.id(), 1)].into());
         let (name, file) = (cache.entry_key("7").await.unwrap(), server.file("entry"));
         std::fs::write(&file, server.command::<Vec<u8>>(&["GET", &name]).unwrap()).unwrap();
         let read =

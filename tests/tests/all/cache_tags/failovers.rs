@@ -1,5 +1,6 @@
 //! Tags during failovers: invalidated entries are never read again, and entries whose tags are lost are misses.
 
+use bellwether::cache::contract::{self, Filling, WriteOptions};
 use bellwether::Error;
 use bellwether::cache::Vacancy;
 use bellwether::names::{Prefix, entry_prefix, tag_key};
@@ -40,7 +41,9 @@ async fn vacancy(cache: &Cache, key: &str, tag: Option<&str>) -> Vacancy {
 }
 
 async fn filled(vacancy: &Vacancy, tag: Option<&str>) -> bool {
-    retry_until_available(async || vacancy.fill_tagged_cbor(Bytes::from_static(&[7]), Some(LONG), tag).await).await
+    let (tags, fills) = (Vec::from_iter(tag.map(str::to_owned)), [(vacancy, Bytes::from_static(&[7]))]);
+    let fill = async || contract::fill(&fills, WriteOptions { expire: Some(LONG), tags: &tags }).await.remove(0);
+    retry_until_available(fill).await == Filling::Stored
 }
 
 fn key_of_tag(cache: &Cache, tag: &str) -> String {
