@@ -1,7 +1,7 @@
 //! Errors of locks and caches.
 
-use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::fmt;
+use std::ops::Deref;
 
 use thiserror::Error as ThisError;
 
@@ -25,13 +25,13 @@ pub enum Error {
     Limit(String),
     /// The store did not answer in time, or refused: see [`Error::is_transient`] and [`Error::may_have_happened`].
     #[error("unavailable: {0}")]
-    Unavailable(String),
+    Unavailable(Reason),
     /// The guard no longer holds its lock.
     #[error("the guard no longer holds its lock")]
     NotHeld,
     /// A stage of the cache failed. The text says which one, on which entry, and why.
     #[error("stage: {0}")]
-    Stage(String),
+    Stage(Reason),
     /// The stored bytes cannot be read: they are damaged, not from bellwether, from a later version, or written through other stages.
     #[error("corrupt: {0}")]
     Corrupt(String),
@@ -53,70 +53,75 @@ pub enum Error {
     },
 }
 
-/// The flags of an error of the host.
-#[derive(Clone, Copy, PartialEq)]
-struct Flags {
-    transient: bool,
-    may_have_happened: bool,
+/// The text of an error that can pass, with its flags. It can be used as a `str`. One that is made from a text has no flag set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reason {
+    /// The problem and the remedy.
+    pub message: String,
+    /// See [`Error::is_transient`].
+    pub transient: bool,
+    /// See [`Error::may_have_happened`].
+    pub may_have_happened: bool,
 }
-
-/// The latest errors whose flags differ from those of their variant. Programs build and match the variants, so these cannot get fields.
-/// A host gives equal errors the same flags.
-static FLAGS: Mutex<VecDeque<(Error, Flags)>> = Mutex::new(VecDeque::new());
-const KEPT_FLAGS: usize = 256;
 
 impl Error {
     /// Whether the call is worth retrying after a pause. Ask [`Error::may_have_happened`] before you repeat an update.
     #[must_use]
     pub fn is_transient(&self) -> bool {
-        self.flags().transient
+        matches!(self, Self::Unavailable(reason) | Self::Stage(reason) if reason.transient)
     }
 
     /// Whether the store may have carried out the request all the same. Repeating an increment can then count it twice.
-    ///
-    /// Both flags are the host's for the latest 256 different errors. For an older one, they are true if it is [`Error::Unavailable`].
     #[must_use]
     pub fn may_have_happened(&self) -> bool {
-        self.flags().may_have_happened
+        matches!(self, Self::Unavailable(reason) | Self::Stage(reason) if reason.may_have_happened)
     }
 
-    fn flags(&self) -> Flags {
-        let is_unavailable = matches!(self, Self::Unavailable(_));
-        let known = FLAGS.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = known.iter().rfind(|(error, _)| error == self).map(|(_, flags)| *flags);
-        known.unwrap_or(Flags { transient: is_unavailable, may_have_happened: is_unavailable })
-    }
-
-    fn with_flags(self, flags: Flags) -> Self {
-        if self.flags() != flags {
-            let mut known = FLAGS.lock().unwrap_or_else(PoisonError::into_inner);
-            if known.len() == KEPT_FLAGS {
-                known.pop_front();
-            }
-            known.push_back((self.clone(), flags));
-        }
-        self
+    /// The error of a call that has changed nothing, and may work after a pause.
+    pub(crate) fn unavailable_for_now(message: String) -> Self {
+        Self::Unavailable(Reason { message, transient: true, may_have_happened: false })
     }
 }
 
 impl From<WitError> for Error {
     fn from(WitError { kind, message, transient, may_have_happened }: WitError) -> Self {
-        let error = match kind {
+        match kind {
             ErrorKind::Invalid => Self::Invalid(message),
             ErrorKind::Denied => Self::Denied(message),
             ErrorKind::Limit => Self::Limit(message),
-            ErrorKind::Unavailable => Self::Unavailable(message),
+            ErrorKind::Unavailable => Self::Unavailable(Reason { message, transient, may_have_happened }),
             ErrorKind::NotHeld => Self::NotHeld,
-            ErrorKind::Stage => Self::Stage(message),
+            ErrorKind::Stage => Self::Stage(Reason { message, transient, may_have_happened }),
             ErrorKind::Corrupt => Self::Corrupt(message),
-        };
-        error.with_flags(Flags { transient, may_have_happened })
+        }
+    }
+}
+
+impl<T: Into<String>> From<T> for Reason {
+    fn from(message: T) -> Self {
+        Self { message: message.into(), transient: false, may_have_happened: false }
+    }
+}
+
+impl Deref for Reason {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.message
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.message.fmt(f)
     }
 }
 
 /// The error for an answer that the contract rules out. No host gives one, but a guest should not trap if it does.
 pub(crate) fn unanswered() -> Error {
-    Error::Unavailable("the host ended the call without a result: try again".to_owned())
+    let message = "the host ended the call without a result: try again".to_owned();
+    Error::Unavailable(Reason { message, transient: true, may_have_happened: true })
 }
 
 /// The result for a list of one.
@@ -144,13 +149,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_the_host_keep_their_flags() {
+    fn errors_of_the_host_keep_their_flags_whatever_errors_follow() {
         let flags = [(false, false), (true, false), (true, true)];
-        let of = |(transient, may_have_happened)| {
-            let message = format!("{transient} {may_have_happened}");
-            WitError { kind: ErrorKind::Unavailable, message, transient, may_have_happened }
-        };
-        assert_eq!(flags.map(of).map(Error::from).map(|error| (error.is_transient(), error.may_have_happened())), flags);
+        for kind in [ErrorKind::Unavailable, ErrorKind::Stage] {
+            let of = |message, (transient, may_have_happened)| Error::from(WitError { kind, message, transient, may_have_happened });
+            let errors = flags.map(|flags| of("the same text".to_owned(), flags));
+            (0..1_000).for_each(|later| drop(of(later.to_string(), (true, false))));
+            assert_eq!(errors.map(|error| (error.is_transient(), error.may_have_happened())), flags);
+        }
     }
 
     #[test]
@@ -160,9 +166,9 @@ mod tests {
         assert_eq!(of(ErrorKind::Invalid), Error::Invalid(text()));
         assert_eq!(of(ErrorKind::Denied), Error::Denied(text()));
         assert_eq!(of(ErrorKind::Limit), Error::Limit(text()));
-        assert_eq!(of(ErrorKind::Unavailable), Error::Unavailable(text()));
+        assert_eq!(of(ErrorKind::Unavailable), Error::Unavailable(text().into()));
         assert_eq!(of(ErrorKind::NotHeld), Error::NotHeld);
-        assert_eq!(of(ErrorKind::Stage), Error::Stage(text()));
+        assert_eq!(of(ErrorKind::Stage), Error::Stage(text().into()));
         assert_eq!(of(ErrorKind::Corrupt), Error::Corrupt(text()));
     }
 }

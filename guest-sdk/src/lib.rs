@@ -104,7 +104,7 @@ mod while_held;
 pub use cache::{Cache, Found, RateLimiter, Vacancy};
 pub use cache_options::{CacheOptions, Herd, StageChoice};
 pub use change::{AsChange, Change, Replace};
-pub use error::{ComputeError, Error, Result};
+pub use error::{ComputeError, Error, Reason, Result};
 pub use join::{join_all, join_at_most};
 pub use lock::{Guard, Lock, LockHolder, MultiGuard, MultiLock, RwLock, Semaphore};
 pub use lock_options::{Kind, LockOptions};

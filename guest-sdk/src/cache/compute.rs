@@ -305,7 +305,7 @@ impl Cache {
         match error {
             ComputeError::Cache(error) => error,
             ComputeError::Compute(never) => match never {},
-            ComputeError::Failed(why) => Error::Unavailable(format!(
+            ComputeError::Failed(why) => Error::unavailable_for_now(format!(
                 "the cache {:?} has no value for this entry: computing it failed recently: {why}",
                 self.name
             )),

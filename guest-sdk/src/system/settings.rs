@@ -33,7 +33,7 @@ fn find(name: &str) -> Result<Option<String>> {
         use crate::bindings::config::wasi::config::store;
 
         store::get(name).map_err(|(store::Error::Upstream(why) | store::Error::Io(why))| {
-            Error::Unavailable(format!("the platform cannot read the setting {name}: {why}"))
+            Error::unavailable_for_now(format!("the platform cannot read the setting {name}: {why}"))
         })?
     };
     #[cfg(not(target_family = "wasm"))]
