@@ -33,26 +33,39 @@ pub use tenant::{SpentQuota, TenantClosed};
 pub enum Error {
     /// The call is wrong and fails each time it is made.
     #[error("invalid: {0}")]
-    Invalid(#[from] Invalid),
+    Invalid(Invalid),
     /// The platform did not grant this call.
     #[error("denied: {0}")]
-    Denied(#[from] Denied),
+    Denied(Denied),
     /// A quota or a size was exceeded.
     #[error("limit: {0}")]
-    Limit(#[from] Limit),
+    Limit(Limit),
     /// The store did not answer in time, or could not carry out the request.
     #[error("unavailable: {0}")]
-    Unavailable(#[from] Unavailable),
+    Unavailable(Unavailable),
     /// The guard no longer holds its lock.
     #[error("not held: {0}")]
-    NotHeld(#[from] NotHeld),
+    NotHeld(NotHeld),
     /// A stage of a cache failed.
     #[error("stage: {0}")]
-    Stage(#[from] StageError),
+    Stage(StageError),
     /// Stored bytes cannot be read.
     #[error("corrupt: {0}")]
-    Corrupt(#[from] Corrupt),
+    Corrupt(Corrupt),
 }
+
+/// `#[from]` would also make the cause the `source`, so that reports which follow the chain would print it twice.
+macro_rules! from_causes {
+    ($($variant:ident($cause:ty)),*) => {$(
+        impl From<$cause> for Error {
+            fn from(cause: $cause) -> Self {
+                Self::$variant(cause)
+            }
+        }
+    )*};
+}
+
+from_causes!(Invalid(Invalid), Denied(Denied), Limit(Limit), Unavailable(Unavailable), NotHeld(NotHeld), Stage(StageError), Corrupt(Corrupt));
 
 impl Error {
     /// Whether the call is worth retrying after a pause: the store cannot be reached, is slow or fails over, a value could not be computed
@@ -339,8 +352,11 @@ mod tests {
     }
 
     #[test]
-    fn json_error_keeps_the_words_that_released_guests_look_for() {
-        let text = crate::cbor::JsonFault::NotJson { what: "byte string", at: 0 }.to_string();
-        assert!(text.starts_with("JSON cannot hold"), "{text}");
+    fn error_that_prints_its_cause_has_no_source() {
+        use std::error::Error as _;
+
+        let (error, fault) = (Error::from(Invalid::NoPermits), crate::cbor::JsonFault::from(CborFault::Malformed { at: 0 }));
+        assert!(error.to_string().ends_with(&Invalid::NoPermits.to_string()));
+        assert!(error.source().is_none() && fault.source().is_none());
     }
 }

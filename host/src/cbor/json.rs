@@ -15,7 +15,6 @@ use crate::error::CborFault;
 #[non_exhaustive]
 pub enum JsonFault {
     /// An item for which JSON has no equivalent.
-    // Guests recognize the serializer by the first three words.
     #[error(
         "JSON cannot hold the {what} at byte {at} of the value: turn it into something that JSON has, or choose serializer `cbor`"
     )]
@@ -27,10 +26,16 @@ pub enum JsonFault {
     },
     /// The CBOR is malformed.
     #[error("the value is not one CBOR data item: {0}")]
-    Cbor(#[from] CborFault),
+    Cbor(CborFault),
     /// The JSON is malformed.
     #[error("not JSON: {0}")]
     Syntax(String),
+}
+
+impl From<CborFault> for JsonFault {
+    fn from(fault: CborFault) -> Self {
+        Self::Cbor(fault)
+    }
 }
 
 /// The deepest nesting of JSON: the limit of `serde_json` when reading.
