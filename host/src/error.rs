@@ -140,7 +140,10 @@ pub enum Denied {
     },
     /// Something that was not granted.
     #[error("{what} is not granted to this guest: ask the platform for it")]
+    #[non_exhaustive]
     NotGranted {
+        /// The kind of right that is missing.
+        right: Right,
         /// What was asked for.
         what: String,
     },
@@ -151,6 +154,24 @@ pub enum Denied {
     #[cfg(feature = "component")]
     #[error(transparent)]
     Registry(Box<RegistryError>),
+}
+
+/// A kind of right that a platform grants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Right {
+    /// A lock of this name.
+    Lock,
+    /// A lock class of this name.
+    LockClass,
+    /// A cache of this name.
+    Cache,
+    /// A lease of this length.
+    Lease,
+    /// A directory, or writing to it.
+    Directory,
+    /// A host, or the whole network.
+    Network,
 }
 
 /// A quota or a size that was exceeded.

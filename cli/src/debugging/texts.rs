@@ -1,22 +1,21 @@
 //! The words for refusals and waits.
 
-use bellwether::error::Denied;
+use bellwether::error::{Denied, Right};
 use bellwether::guest::observer::Awaited;
 
 pub(super) const HIDDEN_LINE: &str = "; its interpreter hides the line: print how far it gets, or run the code in its unit tests";
 
 /// Names the setting that would allow a call. `table` has the guest's settings.
 pub(super) fn refusal(denied: &Denied, table: &str) -> Option<String> {
-    // The error has only a text, and a further field would break programs that match on it.
-    const REMEDIES: [(&str, &str); 4] = [
-        ("the lock class ", "add it to `lock_classes`"),
-        ("the lock ", "add it to `locks`"),
-        ("the cache ", "add it to `caches`"),
-        ("a lease ", "raise `max_lease`"),
-    ];
     match denied {
-        Denied::NotGranted { what } => {
-            let (_, remedy) = REMEDIES.iter().find(|(start, _)| what.starts_with(start))?;
+        Denied::NotGranted { right, what, .. } => {
+            let remedy = match right {
+                Right::Lock => "add it to `locks`",
+                Right::LockClass => "add it to `lock_classes`",
+                Right::Cache => "add it to `caches`",
+                Right::Lease => "raise `max_lease`",
+                _ => return None,
+            };
             Some(format!("{what} was refused: to allow it, {remedy} under {table} in the configuration"))
         }
         // No setting lets a guest choose its keys.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::error::{Denied, Error};
+use crate::error::{Denied, Error, Right};
 use crate::glob::Glob;
 
 /// What a guest may do. By default nothing: no locks, no caches, no files, no network.
@@ -36,15 +36,15 @@ impl Grant {
     }
 
     pub(super) fn lock(&self, name: &str) -> Result<(), Denied> {
-        allow(&self.locks, "lock", name)
+        allow(&self.locks, Right::Lock, "lock", name)
     }
 
     pub(super) fn lock_class(&self, name: &str) -> Result<(), Denied> {
-        allow(&self.lock_classes, "lock class", name)
+        allow(&self.lock_classes, Right::LockClass, "lock class", name)
     }
 
     pub(super) fn cache(&self, name: &str) -> Result<(), Denied> {
-        allow(&self.caches, "cache", name)
+        allow(&self.caches, Right::Cache, "cache", name)
     }
 }
 
@@ -131,7 +131,7 @@ impl Directory {
     }
 }
 
-fn allow(names: &Names, what: &str, name: &str) -> Result<(), Denied> {
+fn allow(names: &Names, right: Right, what: &str, name: &str) -> Result<(), Denied> {
     /// The most characters of a name that an error repeats.
     const SHOWN: usize = 128;
     if names.contain(name) {
@@ -140,7 +140,7 @@ fn allow(names: &Names, what: &str, name: &str) -> Result<(), Denied> {
     let end = name.char_indices().nth(SHOWN).map_or(name.len(), |(at, _)| at);
     let shown = name.get(..end).unwrap_or_default();
     let more = if end < name.len() { "…" } else { "" };
-    Err(Denied::NotGranted { what: format!("the {what} {shown:?}{more}") })
+    Err(Denied::NotGranted { right, what: format!("the {what} {shown:?}{more}") })
 }
 
 #[cfg(test)]

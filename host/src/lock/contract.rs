@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{Guard, Kind, Lock, LockHolder, LockOptions, Locks, LossReport, MultiGuard, MultiLock};
 use crate::clock::Wait;
-use crate::error::{Denied, Error, Invalid, LossReason};
+use crate::error::{Denied, Error, Invalid, LossReason, Right};
 use crate::names::LockMode;
 use crate::units::show_time;
 
@@ -66,7 +66,7 @@ pub fn check_lease(lease: Duration, max_lease: Duration) -> Result<(), Denied> {
         return Ok(());
     }
     let what = format!("a lease of {}, over the `max_lease` of {},", show_time(lease), show_time(max_lease));
-    Err(Denied::NotGranted { what })
+    Err(Denied::NotGranted { right: Right::Lease, what })
 }
 
 /// A lock of any target.

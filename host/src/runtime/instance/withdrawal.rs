@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use super::pool::Follower;
-use crate::error::Denied;
+use crate::error::{Denied, Right};
 use crate::guest::{Directory, PolicySource as _};
 use crate::runtime::Tenant;
 use crate::runtime::policy::GuestPolicy;
@@ -33,8 +33,8 @@ impl SystemAccess {
             self.directories.iter().find(is_lost).map(|Directory { guest, write, .. }| {
                 format!("{}the directory {guest:?}", if *write { "writing to " } else { "" })
             });
-        let lost = directory.or_else(|| self.sockets.as_ref()?.withdrawn(&policy));
-        lost.map_or(Ok(()), |what| Err(Denied::NotGranted { what }))
+        let lost = Some(Right::Directory).zip(directory).or_else(|| Some((Right::Network, self.sockets.as_ref()?.withdrawn(&policy)?)));
+        lost.map_or(Ok(()), |(right, what)| Err(Denied::NotGranted { right, what }))
     }
 
     async fn withdrawn(&self) -> Denied {
