@@ -210,7 +210,7 @@ impl From<GuestError> for Failure {
             GuestError::Closed { .. } => status::UNAVAILABLE,
             _ => status::UNUSABLE,
         };
-        if let GuestError::Deadline { guest, deadline } = &error {
+        if let GuestError::Deadline { guest, deadline, .. } = &error {
             let why = format!("the guest {guest:?} did not end within {deadline:?} (`deadline`, or --timeout)");
             return Self::new(status, why);
         }

@@ -356,7 +356,7 @@ impl Account {
     #[allow(clippy::unnecessary_box_returns, reason = "all errors have it in a box")]
     pub(crate) fn refusal(&self, setting: &'static str, allowed: String, renews_in: Option<Duration>) -> Box<SpentQuota> {
         self.count_refusal(setting);
-        Box::new(SpentQuota { tenant: self.id.to_string(), setting, allowed, renews_in, is_before_call: false })
+        Box::new(SpentQuota { tenant: self.id.to_string(), setting, allowed, renews_in })
     }
 
     pub(crate) fn count_refusal(&self, reason: &'static str) {

@@ -20,9 +20,6 @@ pub struct SpentQuota {
     pub allowed: String,
     /// The time until the quota's next period. `None` for a quota on what is used at once.
     pub renews_in: Option<Duration>,
-    /// Whether the quota has refused a guest's call before that began. `GuestError::Quota` has no room for this, because programs
-    /// name all its fields.
-    pub(crate) is_before_call: bool,
 }
 
 impl fmt::Display for SpentQuota {

@@ -19,6 +19,7 @@ use crate::error::{Denied, NoRoom, SpentQuota, TenantClosed};
 pub enum GuestError {
     /// The guest trapped. For example, it panicked, or made an illegal call to the host.
     #[error("the guest {guest:?} trapped: {message}")]
+    #[non_exhaustive]
     Trapped {
         /// The guest's name.
         guest: String,
@@ -32,6 +33,7 @@ pub enum GuestError {
     #[error(
         "the guest {guest:?} needs more than its {max} bytes of memory (raise `memory`, or have it use less), then: {message}"
     )]
+    #[non_exhaustive]
     Memory {
         /// The guest's name.
         guest: String,
@@ -44,6 +46,7 @@ pub enum GuestError {
     },
     /// The guest was still running at its deadline.
     #[error("the guest {guest:?} did not end within {deadline:?} (`deadline`)")]
+    #[non_exhaustive]
     Deadline {
         /// The guest's name.
         guest: String,
@@ -53,6 +56,7 @@ pub enum GuestError {
     /// The call has computed for longer than its own limit. That of its tenant is [`GuestError::Quota`].
     #[error("the guest {guest:?} needs more than the {max:?} of processor time that its call may use (`processor_time`)")]
     #[doc(alias = "CPU time")]
+    #[non_exhaustive]
     ProcessorTime {
         /// The guest's name.
         guest: String,
@@ -62,6 +66,7 @@ pub enum GuestError {
     /// Guests have called each other through functions of the platform, and this call would be inside too many others.
     #[error("the guest {guest:?} was called inside more than {max} other calls: end the recursion of the guests")]
     #[doc(alias = "nested call")]
+    #[non_exhaustive]
     TooDeep {
         /// The guest's name.
         guest: String,
@@ -70,6 +75,7 @@ pub enum GuestError {
     },
     /// The instance had a directory, or a connection to a host, that its tenant's policy no longer grants.
     #[error("the guest {guest:?} was stopped: {why}")]
+    #[non_exhaustive]
     Withdrawn {
         /// The guest's name.
         guest: String,
@@ -78,6 +84,7 @@ pub enum GuestError {
     },
     /// The guest could not be started.
     #[error("the guest {guest:?} could not be started: {why}")]
+    #[non_exhaustive]
     Start {
         /// The guest's name.
         guest: String,
@@ -86,6 +93,7 @@ pub enum GuestError {
     },
     /// The guest has ended, and some of its output could not be written.
     #[error("the output of the guest {guest:?} could not be written: {why}")]
+    #[non_exhaustive]
     Output {
         /// The guest's name.
         guest: String,
@@ -94,6 +102,7 @@ pub enum GuestError {
     },
     /// A directory of the guest's grant cannot be opened.
     #[error("the directory {path:?} that is granted to the guest cannot be opened: {why}")]
+    #[non_exhaustive]
     Directory {
         /// The directory on the host.
         path: PathBuf,
@@ -103,9 +112,10 @@ pub enum GuestError {
     /// A quota of the guest's tenant refused the call, or ended it.
     #[error(
         "the guest {guest:?} {}: {quota}{}{message}",
-        if quota.is_before_call { "could not be started" } else { "was stopped" },
+        if *has_begun { "was stopped" } else { "could not be started" },
         if message.is_empty() { "" } else { "; then: " }
     )]
+    #[non_exhaustive]
     Quota {
         /// The guest's name.
         guest: String,
@@ -113,9 +123,12 @@ pub enum GuestError {
         quota: Box<SpentQuota>,
         /// What ended a guest that was refused memory. Empty for other quotas.
         message: String,
+        /// Whether the guest's code may have run.
+        has_begun: bool,
     },
     /// The guest's tenant was removed, or the runtime was shut down. That has refused the call, or ended it.
     #[error("the guest {guest:?} can no longer run: {why}")]
+    #[non_exhaustive]
     Closed {
         /// The guest's name.
         guest: String,
@@ -124,6 +137,7 @@ pub enum GuestError {
     },
     /// A function of the platform has ended the guest with a [`PlatformError`]. [`GuestError::platform_error`] gives it its type.
     #[error("the guest {guest:?} was stopped by a function of the platform: {error}")]
+    #[non_exhaustive]
     Platform {
         /// The guest's name.
         guest: String,
@@ -133,6 +147,7 @@ pub enum GuestError {
     /// The process had no room for an instance within the tenant's `wait` and the call's deadline. Nothing of the guest has run.
     #[error("the guest {guest:?} could not be started: {why}")]
     #[doc(alias = "capacity")]
+    #[non_exhaustive]
     NoRoom {
         /// The guest's name.
         guest: String,
@@ -141,6 +156,7 @@ pub enum GuestError {
     },
     /// The guest threw an exception of WebAssembly, as C++ and Kotlin do, and did not catch it.
     #[error("the guest {guest:?} threw an exception: {message}")]
+    #[non_exhaustive]
     Exception {
         /// The guest's name.
         guest: String,
@@ -156,8 +172,8 @@ pub enum GuestError {
          `cores` or more processes",
         if *clients_give_up { "take longer than its clients wait".to_owned() } else { format!("miss its `{setting}`") }
     )]
-    #[non_exhaustive]
     #[doc(alias = "load shedding")]
+    #[non_exhaustive]
     Overloaded {
         /// The guest's name.
         guest: String,
@@ -252,7 +268,7 @@ impl GuestError {
     #[doc(alias = "refused")]
     pub fn is_safe_to_retry(&self) -> bool {
         match self {
-            Self::Quota { quota, .. } => quota.is_before_call,
+            Self::Quota { has_begun, .. } => !has_begun,
             Self::Overloaded { .. }
             | Self::NoRoom { .. }
             | Self::Start { .. }
@@ -278,13 +294,13 @@ impl GuestError {
     }
 
     pub(super) fn quota(guest: &str, quota: Box<SpentQuota>) -> Self {
-        Self::Quota { guest: guest.to_owned(), quota, message: String::new() }
+        Self::Quota { guest: guest.to_owned(), quota, message: String::new(), has_begun: true }
     }
 
     /// Notes whether the call had begun, if the error can say that.
     pub(super) fn with_call_begun(mut self, has_begun: bool) -> Self {
-        if let Self::Quota { quota, .. } = &mut self {
-            quota.is_before_call = !has_begun;
+        if let Self::Quota { has_begun: noted, .. } = &mut self {
+            *noted = has_begun;
         }
         self
     }
@@ -306,7 +322,7 @@ impl GuestError {
         let message = if printed.is_empty() { message(trap) } else { format!("{}; it printed: {printed}", message(trap)) };
         match refusal.filter(|_| !is_unrelated_panic(printed)) {
             Some(MemoryRefusal::Limit(max)) => Self::Memory { guest, max, message, backtrace },
-            Some(MemoryRefusal::Quota(quota)) => Self::Quota { guest, quota, message },
+            Some(MemoryRefusal::Quota(quota)) => Self::Quota { guest, quota, message, has_begun: true },
             None if is_exception(trap) => Self::Exception { guest, message, backtrace },
             None => Self::Trapped { guest, message, backtrace },
         }

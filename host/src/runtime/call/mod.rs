@@ -118,8 +118,7 @@ struct RunningCall<R> {
     has_begun: bool,
 }
 
-/// The instance still has its requests at this time. [`GuestError::Deadline`] has no room for them, because programs name all its
-/// fields.
+/// Only the log can name the open requests: the caller can get its error before or after the instance ends.
 impl<R> Drop for RunningCall<R> {
     fn drop(&mut self) {
         let mut upstreams = self.call.context.upstreams.members();

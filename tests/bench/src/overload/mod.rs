@@ -28,7 +28,29 @@ const SECONDS: u32 = 8;
 const NEIGHBOUR_RATE: f64 = 2.0;
 
 /// When a user was served, or the error of its last try.
-type End = Result<Instant, GuestError>;
+type End = Result<Instant, Unserved>;
+
+/// Why a call has no answer.
+#[derive(Debug, PartialEq)]
+enum Unserved {
+    Late,
+    Refused(GuestError),
+}
+
+impl Unserved {
+    fn into_error(self) -> anyhow::Error {
+        match self {
+            Self::Late => anyhow::anyhow!("a call missed its deadline"),
+            Self::Refused(why) => why.into(),
+        }
+    }
+}
+
+impl From<GuestError> for Unserved {
+    fn from(why: GuestError) -> Self {
+        if matches!(why, GuestError::Deadline { .. }) { Self::Late } else { Self::Refused(why) }
+    }
+}
 
 /// `file` is `test-any-kind`.
 pub(crate) async fn run(file: &Path, report: &mut Report) -> Result<()> {
@@ -62,7 +84,7 @@ async fn measure(name: &str, load: impl AsyncFn() -> Result<Subject>, neighbour:
                 tokio::try_join!(users(&subject, rate, SECONDS, 1), users(neighbour, NEIGHBOUR_RATE, SECONDS, 1))?;
             quiet.extend(beside);
             let served = count(&ends, |end| end.as_ref().is_ok_and(|at| (*at - began).as_secs() < SECONDS.into()));
-            let late = count(&ends, |end| matches!(end, Err(GuestError::Deadline { .. })));
+            let late = count(&ends, |end| matches!(end, Err(Unserved::Late)));
             let detail = format!("{} refused, {late} missed their deadline", count(&ends, End::is_err) - late);
             let figure = Figure::new(case, "calls/s", (served / f64::from(SECONDS), capacity), ends.len());
             report.print(&figure.against("the capacity").goal("≥ 0.8 ×").of(detail))?;
@@ -81,7 +103,7 @@ async fn capacity(subject: Subject, seconds: u64) -> Result<f64> {
     let callers = (0..std::thread::available_parallelism()?.get().min(subject.most_callers)).map(async |_| {
         let mut calls = 0.0;
         while began.elapsed().as_secs() < seconds {
-            subject.call().await??;
+            subject.call().await?.map_err(Unserved::into_error)?;
             calls += 1.0;
         }
         anyhow::Ok(calls / began.elapsed().as_secs_f64())

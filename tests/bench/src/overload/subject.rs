@@ -10,7 +10,7 @@ use bellwether::{GuestError, Runtime};
 use http_body_util::BodyExt as _;
 use tokio::time::Instant;
 
-use super::{DEADLINE, End};
+use super::{End, Unserved};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod world {
@@ -43,7 +43,7 @@ pub(super) async fn steps_for(runtime: &Runtime, file: &Path, time: Duration) ->
     let mut sample = Subject::load(runtime, Kind::Plugin, &GuestPolicy::default(), file, 1_000_000).await?;
     for _ in 0..5 {
         let (end, usage) = CallMeter::default().measure(sample.call()).await;
-        end??;
+        end?.map_err(Unserved::into_error)?;
         sample.steps = sample.steps * time.as_nanos() / usage.processor_time.as_nanos().max(1);
     }
     Ok(sample.steps)
@@ -64,14 +64,13 @@ impl Subject {
     pub(super) async fn call(&self) -> Result<End> {
         let command = format!("compute {}", self.steps);
         let answer = match &self.guest {
-            Guest::Plugin(plugin) => bellwether::call!(plugin, call_perform(&command)).await.map(|text| text == "ok"),
+            Guest::Plugin(plugin) => bellwether::call!(plugin, call_perform(&command)).await.map(|text| text == "ok").map_err(Unserved::from),
             Guest::Handler(handler) => {
                 let request = hyper::Request::get("http://bench.test/").header("commands", command).body(String::new())?;
                 let mut response = handler.handle(request).await;
-                let broken_off = |_| GuestError::Deadline { guest: handler.name().to_owned(), deadline: DEADLINE };
-                match response.extensions_mut().remove() {
-                    Some(why) => Err(why),
-                    None => response.collect().await.map(|body| body.to_bytes() == "ok").map_err(broken_off),
+                match response.extensions_mut().remove::<GuestError>() {
+                    Some(why) => Err(why.into()),
+                    None => response.collect().await.map(|body| body.to_bytes() == "ok").map_err(|_| Unserved::Late),
                 }
             }
         };

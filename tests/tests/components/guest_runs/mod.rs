@@ -127,7 +127,7 @@ async fn trap_is_reported_with_its_message_and_backtrace() {
     let ran = run(&guest, "misbehave trap").await;
     assert!(ran.stderr.contains("trapped on request"), "{ran:?}");
     match &ran.end {
-        Err(GuestError::Trapped { guest, message, backtrace }) => {
+        Err(GuestError::Trapped { guest, message, backtrace, .. }) => {
             assert!(guest.contains("test_probe"), "{guest}");
             assert!(message.contains("unreachable"), "{message}");
             assert!(backtrace.contains("misbehave"), "{backtrace}");
