@@ -29,7 +29,7 @@ pub(crate) struct Options {
     command: Option<Action>,
 
     /// Prints an object with `locks`, a list of objects that each have a list of `holders`. `lease_ms` is null without a lease,
-    /// `holder` for another program, and `held_ms` if it is not known. `kind` is the former name of `type`.
+    /// `holder` for another program, and `held_ms` if it is not known.
     #[arg(long)]
     json: bool,
 }
@@ -59,7 +59,7 @@ struct Break {
     name: String,
 
     /// The type of the lock. Needed only if locks of several types are held under this name; they are independent of each other.
-    #[arg(long = "type", alias = "kind", value_name = "TYPE")]
+    #[arg(long = "type", value_name = "TYPE")]
     lock_type: Option<TypeArgument>,
 
     /// Does not ask.
@@ -168,7 +168,6 @@ fn object(lock: &HeldLock) -> Value {
     json!({
         "name": lock.name(),
         "type": lock.lock_type().as_str(),
-        "kind": lock.lock_type().as_str(),
         "holders": lock.holders().iter().map(holder).collect::<Vec<_>>(),
         "count": lock.count(),
         "fence": lock.fence(),

@@ -44,7 +44,7 @@ fn locks_are_listed_with_holder_fence_and_lease() {
     let listed = listed(store, &["--prefix", "a:"]);
     assert_eq!(listed.len(), 1);
     let job = &listed[0];
-    assert_eq!((job["name"].as_str(), job["kind"].as_str(), job["waiters"].as_u64()), (Some("job"), Some("lock"), Some(0)));
+    assert_eq!((job["name"].as_str(), job["type"].as_str(), job["waiters"].as_u64()), (Some("job"), Some("lock"), Some(0)));
     let holder = &job["holders"][0];
     assert!(holder["holder"] == "web-2" && holder["holds"] == "all" && holder["fence"] == job["fence"], "{job}");
     assert!(job["fence"].as_u64().unwrap() > 1_000_000_000_000_000 && holder["lease_ms"].as_u64().unwrap() <= 30_000, "{job}");

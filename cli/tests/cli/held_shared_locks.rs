@@ -68,7 +68,7 @@ fn holders_of_a_shared_lock_are_listed_with_their_fences() {
     let listed = listed(store, &[]);
     assert_eq!(listed.len(), 2);
     let orders = &listed[1];
-    assert!(orders["kind"] == "read-write" && orders["count"] == 2 && orders["waiters"] == 1, "{orders}");
+    assert!(orders["type"] == "read-write" && orders["count"] == 2 && orders["waiters"] == 1, "{orders}");
     assert!(orders["holders"][1]["holds"] == "reads" && orders["fence"] == second.fence(), "{orders}");
 
     drop((first, second));
@@ -127,8 +127,7 @@ fn break_needs_the_type_if_several_locks_have_the_name() {
     assert_eq!(complaint, format!("bellwether: several locks with the name \"job\" are held: {hint}\n"));
     on(store, &["locks", "break", "job", "--yes", "--type", "semaphore"]).ok();
     assert!(web.held(&reader) && !web.held(&permit));
-    // The former name of --type.
-    on(store, &["locks", "break", "job", "--yes", "--kind", "lock"]).ok();
+    on(store, &["locks", "break", "job", "--yes", "--type", "lock"]).ok();
     assert!(web.held(&reader));
     on(store, &["locks", "break", "job", "--yes"]).ok();
     assert!(!web.held(&reader));
@@ -160,7 +159,7 @@ fn shared_locks_on_all_nodes_of_a_cluster_are_listed_and_broken() {
     let web = Program::start(store, "web-1");
     let names = ["a", "b", "c", "{a}x"];
     let guards: Vec<_> = names.iter().flat_map(|name| [web.reads(name), web.permit(name)]).collect();
-    let seen: Vec<_> = listed(store, &[]).iter().map(|lock| (lock["name"].clone(), lock["kind"].clone())).collect();
+    let seen: Vec<_> = listed(store, &[]).iter().map(|lock| (lock["name"].clone(), lock["type"].clone())).collect();
     let expected = names.iter().flat_map(|name| ["read-write", "semaphore"].map(|kind| (Value::from(*name), Value::from(kind))));
     assert_eq!(seen, expected.collect::<Vec<_>>());
     for name in names {
