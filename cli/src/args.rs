@@ -3,6 +3,7 @@
 use clap::builder::Resettable;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::output::LogNeeds;
 use crate::settings::{Settings, VARIABLES};
 use crate::{
     bench, cache, call, check, compile, config, dev, entry, held_locks, inspect, install, lock, new, openapi, push, run, serve,
@@ -76,7 +77,25 @@ impl Command {
     pub(crate) fn runs_guests(&self) -> bool {
         matches!(self, Self::Run(_) | Self::Call(_) | Self::Serve(_))
     }
+
+    pub(crate) fn log_needs(&self) -> LogNeeds {
+        LogNeeds {
+            filter: match self {
+                Self::Lock(_) | Self::Acquire(_) | Self::Extend(_) | Self::Release(_) => ONE_LOCK,
+                Self::Locks(_) => "warn,bellwether::lock::inspect=off",
+                Self::Serve(_) => "warn,bellwether::runtime::key_report=info",
+                _ => "warn",
+            },
+            owns_screen: matches!(self, Self::Top(_)),
+            is_server: matches!(self, Self::Serve(_)),
+            runs_guests: self.runs_guests(),
+        }
+    }
 }
+
+/// The log filter of commands for one lock. They report the state of their lock themselves, so the library's warnings about it are off.
+const ONE_LOCK: &str = "warn,bellwether::lock::lease=off,bellwether::lock::background=off,bellwether::lock::wait_queue=off,\
+    bellwether::lock::long_wait=off,bellwether::store::redis::server=off";
 
 /// The examples, followed by the rest of a help text.
 macro_rules! examples_and {

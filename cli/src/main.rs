@@ -65,14 +65,15 @@ fn main() -> ExitCode {
     }
     let cli = Cli::of_process();
     // Not for all commands, because the command of `lock` and the build of `dev` would inherit the limit.
-    if matches!(cli.command, Command::Run(_) | Command::Serve(_) | Command::Call(_)) {
+    if cli.command.runs_guests() {
         system::raise_descriptor_limit();
     }
     bellwether::runtime::set_guest_priority(cli.settings.guest_priority.into());
-    let _logging = output::init_logging(&cli.settings, &cli.command);
+    let needs = cli.command.log_needs();
+    let _logging = output::init_logging(&cli.settings, needs);
     let status = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(tokio) => {
-            let span = traces::command_span(&cli.command);
+            let span = if needs.runs_guests && !needs.is_server { traces::command_span() } else { tracing::Span::none() };
             let done = tokio.block_on(dispatch(cli).instrument(span.clone()));
             traces::record_exit(&span, done.as_ref().map_or_else(Failure::status, |status| *status));
             // A pending read of standard input would keep the program from ending.

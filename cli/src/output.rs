@@ -14,7 +14,6 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
-use crate::args::Command;
 use crate::failure::Failure;
 use crate::held_warning::{self, LogWriter};
 use crate::json_log::{self, JsonLines};
@@ -108,10 +107,6 @@ pub(crate) fn is_terminal() -> bool {
     io::stderr().is_terminal()
 }
 
-/// The log filter of commands for one lock. They report the state of their lock themselves, so the library's warnings about it are off.
-const ONE_LOCK: &str = "warn,bellwether::lock::lease=off,bellwether::lock::background=off,bellwether::lock::wait_queue=off,\
-    bellwether::lock::long_wait=off,bellwether::store::redis::server=off";
-
 /// The thread that writes to stderr.
 static STDERR: OnceLock<NonBlocking> = OnceLock::new();
 
@@ -134,26 +129,33 @@ pub(crate) struct Logging {
     _written: WorkerGuard,
 }
 
+/// What a command needs of the log.
+#[derive(Clone, Copy)]
+pub(crate) struct LogNeeds {
+    /// The filter without `-v`.
+    pub(crate) filter: &'static str,
+    pub(crate) owns_screen: bool,
+    pub(crate) is_server: bool,
+    pub(crate) runs_guests: bool,
+}
+
 /// Logs events to stderr: warnings, and more with each `-v`. `BELLWETHER_LOG` sets the filter itself.
-pub(crate) fn init_logging(settings: &Settings, command: &Command) -> Logging {
+pub(crate) fn init_logging(settings: &Settings, needs: LogNeeds) -> Logging {
     let verbose = settings.verbose;
     FORMAT.get_or_init(|| settings.log_format);
     let (stderr, written) = NonBlockingBuilder::default().thread_name("bellwether-stderr").finish(io::stderr());
     let stderr = STDERR.get_or_init(|| stderr);
     let default = match verbose {
-        0 if matches!(command, Command::Lock(_) | Command::Acquire(_) | Command::Extend(_) | Command::Release(_)) => ONE_LOCK,
-        0 if matches!(command, Command::Locks(_)) => "warn,bellwether::lock::inspect=off",
-        0 if matches!(command, Command::Serve(_)) => "warn,bellwether::runtime::key_report=info",
-        0 => "warn",
+        0 => needs.filter,
         1 => "warn,bellwether=info",
         2 => "info,bellwether=debug",
         _ => "debug,bellwether=trace",
     };
     let chosen = std::env::var("BELLWETHER_LOG").ok().filter(|chosen| !chosen.is_empty());
     // The lines would be written across the screen of `top`.
-    let chosen = if matches!(command, Command::Top(_)) && is_terminal() { Some("off".to_owned()) } else { chosen };
+    let chosen = if needs.owns_screen && is_terminal() { Some("off".to_owned()) } else { chosen };
     let filter = || chosen.as_ref().and_then(|chosen| EnvFilter::try_new(chosen).ok()).unwrap_or_else(|| EnvFilter::new(default));
-    let holds_warning = verbose == 0 && chosen.is_none() && !is_terminal() && !matches!(command, Command::Serve(_));
+    let holds_warning = verbose == 0 && chosen.is_none() && !is_terminal() && !needs.is_server;
     let log = || {
         let log = tracing_subscriber::fmt::layer().with_writer(LogWriter { stderr: stderr.clone(), holds_warning });
         if is_json() {
@@ -165,12 +167,12 @@ pub(crate) fn init_logging(settings: &Settings, command: &Command) -> Logging {
     let only_log = || tracing_subscriber::registry().with(log()).with(filter());
     // OpenTelemetry reports wrong variables as events.
     let start_traces = || tracing::subscriber::with_default(only_log(), || Traces::start(is_json()));
-    let traces = command.runs_guests().then(start_traces).flatten();
+    let traces = needs.runs_guests.then(start_traces).flatten();
     match &traces {
         None => only_log().init(),
         Some(traces) => traces.install(log(), filter()),
     }
-    let guest_lines = (is_json() && matches!(command, Command::Serve(_))).then(json_log::start_guest_lines);
+    let guest_lines = (is_json() && needs.is_server).then(json_log::start_guest_lines);
     Logging { _traces: traces, _guest_lines: guest_lines, _written: written }
 }
 

@@ -20,7 +20,6 @@ use tracing_subscriber::{EnvFilter, Layer, Registry};
 pub(crate) use self::context::{add_headers, continue_request, traceparent};
 use self::export::Export;
 use self::variables::Variables;
-use crate::args::Command;
 use crate::output;
 
 mod collector;
@@ -82,10 +81,7 @@ pub(crate) fn are_exported() -> bool {
 }
 
 /// The span around a command that runs guests. A server has one for each request instead.
-pub(crate) fn command_span(command: &Command) -> Span {
-    if !command.runs_guests() || matches!(command, Command::Serve(_)) {
-        return Span::none();
-    }
+pub(crate) fn command_span() -> Span {
     let span = tracing::debug_span!("command", process.exit.code = Empty, "error.type" = Empty, otel.status_code = Empty);
     context::continue_process(&span);
     span
