@@ -342,7 +342,7 @@ fn describe(lifetime: &Lifetime) -> String {
 
 fn content(json: Option<&str>) -> Result<Option<Vec<u8>>, Failure> {
     let Some(json) = json else { return Ok(None) };
-    let content = value::cbor_of_json(json.as_bytes().to_vec())
+    let content = value::cbor_of_json(json.as_bytes())
         .map_err(|why| Failure::usage(format!("--content cannot be used as JSON ({why}): quote text twice, as '\"text\"'")))?;
     Ok(Some(content))
 }

@@ -2,7 +2,6 @@
 
 mod diagnostic_reader;
 mod json_reader;
-mod text_reader;
 
 use std::collections::HashSet;
 use std::fmt::Write;
@@ -13,7 +12,6 @@ use serde::{Serialize, Serializer};
 
 pub(crate) use self::diagnostic_reader::{from_diagnostic, from_hex};
 pub(crate) use self::json_reader::{JsonFault, json_to_cbor};
-pub(crate) use self::text_reader::as_utf8;
 
 /// Reads one CBOR item.
 ///
@@ -35,7 +33,7 @@ pub(crate) fn of_entry(bytes: &[u8]) -> Result<Value, String> {
 ///
 /// # Errors
 /// Says what is wrong with the bytes.
-pub(crate) fn from_text(bytes: Vec<u8>) -> Result<String, String> {
+pub(crate) fn from_text(bytes: &[u8]) -> Result<String, String> {
     bellwether::text::decode(bytes).map_err(|why| why.to_string())
 }
 
@@ -43,7 +41,7 @@ pub(crate) fn from_text(bytes: Vec<u8>) -> Result<String, String> {
 ///
 /// # Errors
 /// As [`cbor_of_json`].
-pub(crate) fn from_json(bytes: Vec<u8>) -> Result<Value, String> {
+pub(crate) fn from_json(bytes: &[u8]) -> Result<Value, String> {
     from_cbor(&cbor_of_json(bytes)?)
 }
 
@@ -51,7 +49,7 @@ pub(crate) fn from_json(bytes: Vec<u8>) -> Result<Value, String> {
 ///
 /// # Errors
 /// Says what is wrong with it: see [`json_to_cbor`].
-pub(crate) fn cbor_of_json(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+pub(crate) fn cbor_of_json(bytes: &[u8]) -> Result<Vec<u8>, String> {
     let text = from_text(bytes)?;
     if text.trim().is_empty() {
         return Err("it is empty".into());
@@ -196,7 +194,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Value, String> {
-        from_json(text.into())
+        from_json(text.as_bytes())
     }
 
     #[test]

@@ -35,7 +35,7 @@ impl StageInput {
 
 fn parse(text: &str) -> Result<Value, String> {
     let may_be_diagnostic = ["h'", "(", "NaN", "Infinity"].iter().any(|mark| text.contains(mark));
-    value::from_json(text.into())
+    value::from_json(text.as_bytes())
         .or_else(|of_json| value::from_diagnostic(text).map_err(|why| if may_be_diagnostic { why } else { of_json }))
 }
 

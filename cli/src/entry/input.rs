@@ -1,8 +1,9 @@
 //! Reads the value of `set` as CBOR, and stops as soon as it cannot fit into its cache.
 
-use std::io::{self, ErrorKind, IsTerminal as _, Read, stdin};
+use std::io::{self, BufReader, ErrorKind, IsTerminal as _, Read, stdin};
 
 use clap::Args;
+use encoding_rs_rw::DecodingReader;
 use tokio::io::AsyncReadExt as _;
 use tokio::task::spawn_blocking;
 
@@ -44,7 +45,7 @@ impl Input {
     pub(super) async fn begin(form: Form, argument: Option<&str>) -> Result<Self, Failure> {
         let bytes = match argument {
             Some("-") if form.text || form.raw => {
-                // This has always been a value here, but in most programs, and with JSON, it means standard input.
+                // In most programs, and with JSON, it means standard input.
                 if !stdin().is_terminal() {
                     output::note("the value is \"-\" itself: leave VALUE out to read standard input");
                 }
@@ -77,7 +78,12 @@ impl Input {
 
 impl Form {
     fn read(self, head: &[u8], rest: &mut dyn Read, max: usize) -> Result<Vec<u8>, Failure> {
-        let mut input = if self.raw || self.cbor { Box::new(Read::chain(head, rest)) } else { value::as_utf8(head, rest) };
+        let input = Read::chain(head, rest);
+        let mut input: Box<dyn Read> = if self.raw || self.cbor {
+            Box::new(input)
+        } else {
+            Box::new(DecodingReader::new(BufReader::new(input), encoding_rs::UTF_8.new_decoder()))
+        };
         if !(self.raw || self.cbor || self.text) {
             return value::json_to_cbor(&mut input, max).map_err(|fault| match fault {
                 JsonFault::TooLarge => too_large(max),
@@ -97,9 +103,9 @@ impl Form {
         } else if self.raw {
             value::to_cbor(&ciborium::Value::Bytes(input)).map_err(Failure::usage)
         } else if self.text {
-            value::to_cbor(&value::from_text(input).map_err(|why| not_text(&why))?).map_err(Failure::usage)
+            value::to_cbor(&value::from_text(&input).map_err(|why| not_text(&why))?).map_err(Failure::usage)
         } else {
-            value::cbor_of_json(input).map_err(|why| not_json(&why))
+            value::cbor_of_json(&input).map_err(|why| not_json(&why))
         }
     }
 }

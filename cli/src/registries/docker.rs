@@ -138,7 +138,7 @@ fn read(from: impl Read) -> io::Result<Vec<u8>> {
 
 /// Docker ignores what follows the first value.
 fn parse(bytes: Vec<u8>) -> Result<Value, String> {
-    let text = bellwether::text::decode(bytes).map_err(|why| why.to_string())?;
+    let text = bellwether::text::decode(&bytes).map_err(|why| why.to_string())?;
     let first = Deserializer::from_str(&text).into_iter().next();
     first.unwrap_or_else(|| Err(serde::de::Error::custom("it is empty"))).map_err(|why| format!("invalid JSON: {why}"))
 }

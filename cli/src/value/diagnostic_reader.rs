@@ -82,7 +82,7 @@ impl Reader<'_> {
             ("NaN", _) => Value::Float(f64::NAN),
             ("Infinity", _) => Value::Float(f64::INFINITY),
             ("-Infinity", _) => Value::Float(f64::NEG_INFINITY),
-            _ => from_json(token.into()).map_err(|_| "a value")?,
+            _ => from_json(token.as_bytes()).map_err(|_| "a value")?,
         };
         self.rest = rest;
         Ok(value)

@@ -207,10 +207,8 @@ fn read_package(path: &Path) -> Result<Package, Failure> {
 /// The tools of the languages refuse a byte order mark, so the text has none.
 fn read_text(file: &Path) -> Result<String, Failure> {
     let bytes = bellwether::limited_read::text_file(file).map_err(|why| unreadable(file, &why))?;
-    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    let text =
-        text.ok_or_else(|| Failure::usage(format!("{} is no text in UTF-8: save the WIT in that encoding", file.display())))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let text = bellwether::text::decode(&bytes).ok().filter(|text| !text.contains('\0'));
+    text.ok_or_else(|| Failure::usage(format!("{} is no text in UTF-8: save the WIT in that encoding", file.display())))
 }
 
 /// What a folder has, in order, without the hidden files that editors and systems put there.

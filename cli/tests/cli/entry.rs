@@ -118,7 +118,7 @@ fn text_with_a_byte_order_mark_is_read() {
         assert_eq!(feed(store, &["get", "c", "k", "--raw"], b"").stdout, bytes);
     }
     let legacy = feed(store, &["set", "c", "k"], b"\"gr\xf6\xdfe\"");
-    assert!(String::from_utf8(legacy.stderr).unwrap().contains("byte 3, on line 1, is not UTF-8"));
+    assert!(String::from_utf8(legacy.stderr).unwrap().contains("is not UTF-8"));
     let empty = feed(store, &["set", "c", "k"], b"\n");
     assert!(String::from_utf8(empty.stderr).unwrap().contains("it is empty"));
 }
@@ -259,5 +259,11 @@ fn set_stores_a_value_that_fits_however_long_its_text_is() {
         let set = feed(&redis.url(), &["set", "c", "k", form, "--config", config.path().to_str().unwrap()], &input);
         assert!(set.status.success(), "{set:?}");
         assert_eq!(on(&redis.url(), &["get", "c", "k", "--raw"]).ok(), value);
+    }
+    // Half of a character, behind the part of the input that is read at once.
+    let broken: Vec<u8> = [utf16(&format!("\"{mixed}"), u16::to_le_bytes), b"\x3d\xd8\"\0".into()].concat();
+    for form in ["-", "--text"] {
+        let set = feed(&redis.url(), &["set", "c", "broken", form], &broken);
+        assert!(set.status.code() == Some(2) && String::from_utf8_lossy(&set.stderr).contains("is not text"), "{set:?}");
     }
 }

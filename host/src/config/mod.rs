@@ -62,7 +62,7 @@ impl Config {
         let what = path.display().to_string();
         match crate::files::limited_read::text_file(path)
             .map_err(|why| why.to_string())
-            .and_then(|file| decode(file).map_err(|why| why.to_string()))
+            .and_then(|file| decode(&file).map_err(|why| why.to_string()))
         {
             Ok(text) => read(&text, &what, path.parent().unwrap_or(Path::new(""))),
             Err(why) => Err(Invalid::Config { what, why: format!("cannot be read: {why}") }.into()),

@@ -189,7 +189,7 @@ impl KeySource {
         match self {
             Self::File(path) => {
                 let bytes = limited_read::text_file(path).map_err(|why| format!("cannot be read: {why}"))?;
-                text::decode(bytes).map_err(|why| why.to_string())
+                text::decode(&bytes).map_err(|why| why.to_string())
             }
             // The error of `var` would contain the value.
             Self::Variable(name) => env::var(name).map_err(|_| "is not set to a text: set it to the encryption keys".to_owned()),

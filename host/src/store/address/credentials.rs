@@ -164,7 +164,7 @@ pub(crate) fn read_password(path: &std::path::Path) -> Result<String, String> {
 /// The same for what a program has printed.
 #[cfg(any(feature = "redis", feature = "component"))]
 pub(crate) fn decode_password(bytes: Vec<u8>) -> Result<String, String> {
-    Ok(password_of(&crate::files::text::decode(bytes).map_err(|_| "is not UTF-8")?).to_owned())
+    Ok(password_of(&crate::files::text::decode(&bytes).map_err(|_| "is not UTF-8")?).to_owned())
 }
 
 #[cfg(test)]
