@@ -102,7 +102,10 @@ pub use wasmtime;
 pub use cache::{Cache, Caches};
 pub use error::Error;
 #[doc(hidden)]
-pub use files::{limited_read, own_files, text};
+pub use files::{limited_read, text};
+#[cfg(feature = "component")]
+#[doc(hidden)]
+pub use files::own_files;
 pub use lock::Locks;
 #[doc(inline)]
 pub use names::Prefix;

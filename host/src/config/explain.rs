@@ -95,24 +95,8 @@ fn similar_name(message: &str) -> Option<String> {
 
 /// The name that is most like the wrong one: `url` for `urk`, but nothing for `colour`.
 pub(super) fn most_similar<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let (distance, name) = names.map(|name| (distance(wrong, name), name)).min()?;
+    let (distance, name) = names.map(|name| (strsim::levenshtein(wrong, name), name)).min()?;
     (distance <= 1 + wrong.len() / 4).then_some(name)
-}
-
-/// How many characters have to be added, removed or replaced to turn one text into the other.
-fn distance(one: &str, other: &str) -> usize {
-    // The distances of what was read of `one` to each beginning of `other`.
-    let mut row: Vec<usize> = (0..=other.chars().count()).collect();
-    for (read, c) in one.chars().enumerate() {
-        let mut left = read + 1;
-        let mut next = vec![left];
-        for ((d, above), diagonal) in other.chars().zip(row.iter().skip(1)).zip(&row) {
-            left = (diagonal + usize::from(c != d)).min(left + 1).min(above + 1);
-            next.push(left);
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or_default()
 }
 
 /// A well-formed text that cannot be used: the line of the setting in this table, the problem and the remedy.
@@ -155,18 +139,4 @@ fn line_of(text: &str, field: &str) -> Option<usize> {
         }
     }
     header
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn distance_counts_the_changes() {
-        for (one, other, changes) in
-            [("", "", 0), ("", "ab", 2), ("url", "urk", 1), ("locks", "lock", 1), ("kitten", "sitting", 3)]
-        {
-            assert_eq!((distance(one, other), distance(other, one)), (changes, changes), "{one} {other}");
-        }
-    }
 }

@@ -7,6 +7,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
+use tempfile::NamedTempFile;
+
 use crate::system::files::{create_private, is_stream};
 
 /// Why a file or a folder was not written.
@@ -172,22 +174,18 @@ impl Unfinished {
     /// # Errors
     /// [`FileError::Foreign`] if it exists.
     pub fn write(&mut self, path: &Path, contents: &[u8]) -> Result<(), FileError> {
-        self.create(path, |path| File::create_new(path))?.write_all(contents).map_err(failed(path))
+        let mut file = File::create_new(path).map_err(|why| match why.kind() {
+            ErrorKind::AlreadyExists => FileError::Foreign(path.to_owned()),
+            _ => failed(path)(why),
+        })?;
+        self.files.push(path.to_owned());
+        file.write_all(contents).map_err(failed(path))
     }
 
     /// Keeps all that was created.
     pub fn finish(mut self) {
         self.files.clear();
         self.folders.clear();
-    }
-
-    fn create(&mut self, path: &Path, create_new: fn(&Path) -> io::Result<File>) -> Result<File, FileError> {
-        let file = create_new(path).map_err(|why| match why.kind() {
-            ErrorKind::AlreadyExists => FileError::Foreign(path.to_owned()),
-            _ => failed(path)(why),
-        })?;
-        self.files.push(path.to_owned());
-        Ok(file)
     }
 }
 
@@ -208,9 +206,7 @@ impl Drop for Unfinished {
 #[derive(Debug)]
 pub struct PrivateDraft {
     path: PathBuf,
-    draft: PathBuf,
-    file: File,
-    created: Unfinished,
+    draft: NamedTempFile,
 }
 
 impl PrivateDraft {
@@ -220,12 +216,7 @@ impl PrivateDraft {
     /// As [`write()`]. A link or a device is foreign too: the file would take its place.
     pub fn begin(path: &Path, replace: Replace<'_>) -> Result<Self, FileError> {
         check_place(path, replace)?;
-        let (draft, mut created) = (draft_of(path)?, Unfinished::default());
-        let file = created.create(&draft, create_private).map_err(|error| match error {
-            FileError::Failed(_, why) => failed(path)(why),
-            foreign @ FileError::Foreign(_) => foreign,
-        })?;
-        Ok(Self { path: path.to_owned(), draft, file, created })
+        Ok(Self { path: path.to_owned(), draft: draft_of(path, create_private)? })
     }
 
     /// Writes the file.
@@ -233,11 +224,9 @@ impl PrivateDraft {
     /// # Errors
     /// As [`PrivateDraft::begin`], because another file may have appeared since.
     pub fn finish(mut self, contents: &[u8], replace: Replace<'_>) -> Result<(), FileError> {
-        self.file.write_all(contents).map_err(failed(&self.path))?;
+        self.draft.as_file_mut().write_all(contents).map_err(failed(&self.path))?;
         check_place(&self.path, replace)?;
-        fs::rename(&self.draft, &self.path).map_err(failed(&self.path))?;
-        self.created.finish();
-        Ok(())
+        self.draft.persist(&self.path).map(drop).map_err(|why| failed(&self.path)(why.error))
     }
 }
 
@@ -249,22 +238,19 @@ fn check_place(path: &Path, replace: Replace<'_>) -> Result<(), FileError> {
     check(path, b"", replace)
 }
 
-/// A new name beside a path. Containers that share a volume can have the same process id, so it is a random one.
-fn draft_of(path: &Path) -> Result<PathBuf, FileError> {
-    let random = getrandom::u32().map_err(|why| failed(path)(io::Error::other(why.to_string())))?;
-    let mut draft = path.as_os_str().to_owned();
-    draft.push(format!(".{random:08x}"));
-    Ok(draft.into())
+/// A new file beside a path, with that name and a random extension. Dropping it removes the file.
+fn draft_of(path: &Path, create_new: fn(&Path) -> io::Result<File>) -> Result<NamedTempFile, FileError> {
+    let mut prefix = path.file_name().unwrap_or_default().to_owned();
+    prefix.push(".");
+    tempfile::Builder::new().prefix(&prefix).make_in(path.parent().unwrap_or(path), create_new).map_err(failed(path))
 }
 
 /// A folder that bellwether has created, and in which it may delete the files that it recognises.
 #[derive(Debug, Clone)]
-#[cfg(feature = "component")]
 pub(crate) struct OwnFolder(PathBuf);
 
-#[cfg(feature = "component")]
 impl OwnFolder {
-    /// The mark is a folder, because earlier releases delete the files at this depth below their code directory.
+    /// The folder inside that marks it as ours.
     const MARK: &str = "created-by-bellwether";
 
     /// Opens the folder, and creates it if nothing has its name. Processes can do that at the same time.
@@ -282,15 +268,14 @@ impl OwnFolder {
 
     /// The folder gets its name last, so that nobody finds it without its mark.
     fn create(path: &Path) -> Result<(), FileError> {
-        path.parent().map_or(Ok(()), create_folders)?;
-        let (draft, mut created) = (draft_of(path)?, Unfinished::default());
-        let mark = draft.join(Self::MARK);
-        created.create_folders(&mark)?;
+        let around = path.parent().unwrap_or(path);
+        create_folders(around)?;
+        let draft = tempfile::tempdir_in(around).map_err(failed(path))?;
+        let mark = draft.path().join(Self::MARK);
+        create_folders(&mark)?;
         // Some archives leave empty folders out.
-        created.write(&mark.join("README"), b"bellwether manages the folder around this one. It can be deleted as a whole.\n")?;
-        fs::rename(&draft, path).map_err(failed(path))?;
-        created.finish();
-        Ok(())
+        write(&mark.join("README"), b"bellwether manages the folder around this one. It can be deleted as a whole.\n", Replace::Nothing)?;
+        fs::rename(&draft, path).map_err(failed(path))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -307,11 +292,10 @@ impl OwnFolder {
     pub(crate) fn write(&self, file: &Path, contents: &[u8]) -> Result<(), FileError> {
         self.check_within(file).map_err(failed(file))?;
         file.parent().map_or(Ok(()), create_folders)?;
-        let (draft, mut created) = (draft_of(file)?, Unfinished::default());
-        created.write(&draft, contents)?;
-        fs::rename(&draft, file).map_err(failed(file))?;
-        created.finish();
-        Ok(())
+        // Not a private one, because another user may run the code that an image's build has compiled.
+        let mut draft = draft_of(file, |draft| File::create_new(draft))?;
+        draft.as_file_mut().write_all(contents).map_err(failed(file))?;
+        draft.persist(file).map(drop).map_err(|why| failed(file)(why.error))
     }
 
     /// Records that a file was used, unless the folder is read-only.

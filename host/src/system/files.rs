@@ -73,14 +73,12 @@ pub(crate) fn is_stream(found: &Metadata) -> bool {
 }
 
 /// Sets the time of a file's last change to now.
-#[cfg(feature = "component")]
 pub(crate) fn touch(file: &Path) -> io::Result<()> {
     // Windows needs a handle that may write. Elsewhere, the owner can also touch a read-only file.
     File::options().read(true).write(cfg!(windows)).open(file)?.set_modified(std::time::SystemTime::now())
 }
 
 /// Where the programs of this user keep their caches.
-#[cfg(feature = "component")]
 pub(crate) fn user_cache_directory() -> Option<std::path::PathBuf> {
     let variable = |name| std::env::var_os(name).map(std::path::PathBuf::from).filter(|path| path.is_absolute());
     let in_home = |folder| std::env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(folder));

@@ -2,6 +2,7 @@
 //!
 //! Each function exists on every system, and says what it does where the system lacks the means.
 
+#[cfg(feature = "component")]
 pub(crate) mod files;
 #[cfg(feature = "component")]
 pub(crate) mod huge_pages;
