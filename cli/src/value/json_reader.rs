@@ -1,14 +1,9 @@
 //! Converts JSON to CBOR while it is read, so that memory depends on the limit of the result, and not on the size of the text.
 
-use std::fmt;
 use std::io::{self, BufReader, ErrorKind, Read};
 
-use serde::Serialize;
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
-
-/// The first bytes of an empty array and an empty map in CBOR.
-const ARRAY: u8 = 0x80;
-const MAP: u8 = 0xa0;
+use bellwether::cbor::JsonAsCbor;
+use serde::de::DeserializeSeed as _;
 
 /// The most characters of a number that an error shows.
 const MAX_SHOWN: usize = 60;
@@ -27,12 +22,13 @@ pub(crate) enum JsonFault {
 /// Also for an integer of over 64 bits, which would lose digits, and for an object with a key twice, which would lose a value.
 pub(crate) fn json_to_cbor(json: &mut dyn Read, max: usize) -> Result<Vec<u8>, JsonFault> {
     let mut tokens = Tokens { json, max, place: Place::Between, length: 0, number: String::new(), fault: None };
-    let mut cbor = Cbor { bytes: Vec::new(), max, fault: None };
+    let mut cbor = JsonAsCbor { bytes: Vec::new(), max, refuses_repeated_keys: true };
     let mut parser = serde_json::Deserializer::from_reader(BufReader::new(&mut tokens));
     let parsed = cbor.deserialize(&mut parser).and_then(|()| parser.end());
     match (parsed, tokens.fault) {
         (Ok(()), None) => Ok(cbor.bytes),
-        (Err(why), _) if !why.is_io() => Err(cbor.fault.unwrap_or_else(|| JsonFault::Invalid(why.to_string()))),
+        _ if cbor.bytes.len() > max => Err(JsonFault::TooLarge),
+        (Err(why), _) if !why.is_io() => Err(JsonFault::Invalid(why.to_string())),
         (_, Some(fault)) => Err(fault),
         (Err(why), None) => Err(JsonFault::Unreadable(why.into())),
     }
@@ -114,98 +110,5 @@ impl Read for Tokens<'_> {
             self.see(byte);
         }
         Ok(count)
-    }
-}
-
-/// Writes what the parser finds.
-struct Cbor {
-    bytes: Vec<u8>,
-    max: usize,
-    fault: Option<JsonFault>,
-}
-
-impl Cbor {
-    fn write<E: Error>(&mut self, value: impl Serialize) -> Result<(), E> {
-        ciborium::into_writer(&value, &mut self.bytes).map_err(E::custom)
-    }
-
-    /// Puts the head before the items that begin at `start`. A head is written as its count is, apart from the bits of its type.
-    fn insert_head<E: Error>(&mut self, start: usize, kind: u8, count: usize) -> Result<(), E> {
-        let end = self.bytes.len();
-        self.write(count)?;
-        self.bytes[end] |= kind;
-        let size = self.bytes.len() - end;
-        self.bytes[start..].rotate_right(size);
-        Ok(())
-    }
-
-    fn refuse<E: Error>(&mut self, fault: JsonFault) -> Result<(), E> {
-        self.fault = Some(fault);
-        Err(E::custom("refused"))
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for &mut Cbor {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
-        parser.deserialize_any(&mut *self)?;
-        if self.bytes.len() > self.max { self.refuse(JsonFault::TooLarge) } else { Ok(()) }
-    }
-}
-
-impl<'de> Visitor<'de> for &mut Cbor {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<(), E> {
-        self.write(())
-    }
-
-    fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
-        self.write(value)
-    }
-
-    fn visit_u64<E: Error>(self, value: u64) -> Result<(), E> {
-        self.write(value)
-    }
-
-    fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
-        self.write(value)
-    }
-
-    fn visit_f64<E: Error>(self, value: f64) -> Result<(), E> {
-        self.write(value)
-    }
-
-    fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {
-        self.write(value)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        let (start, mut count) = (self.bytes.len(), 0);
-        while items.next_element_seed(&mut *self)?.is_some() {
-            count += 1;
-        }
-        self.insert_head(start, ARRAY, count)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
-        // A set of copies would take many times the memory of these positions.
-        let position = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(A::Error::custom);
-        let (start, mut keys) = (self.bytes.len(), Vec::new());
-        while let (from, Some(())) = (position(&self.bytes)?, entries.next_key_seed(&mut *self)?) {
-            keys.push((from, position(&self.bytes)?));
-            entries.next_value_seed(&mut *self)?;
-        }
-        let key = |&(from, to): &(u32, u32)| &self.bytes[from as usize..to as usize];
-        keys.sort_unstable_by_key(key);
-        if !keys.is_sorted_by(|one, next| key(one) < key(next)) {
-            return self.refuse(JsonFault::Invalid("an object has a key twice".to_owned()));
-        }
-        self.insert_head(start, MAP, keys.len())
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::Write as _;
 
-use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
 use thiserror::Error as ThisError;
 
 use super::write::{fill_head, major, put_float, put_head, put_simple, reserve_head};
@@ -66,11 +66,11 @@ pub fn to_json(cbor: &[u8]) -> Result<Vec<u8>, JsonFault> {
 /// [`JsonFault::Syntax`] for malformed JSON, and for JSON nested over 127 deep.
 pub fn from_json(json: &[u8]) -> Result<Vec<u8>, JsonFault> {
     let syntax = |why: serde_json::Error| JsonFault::Syntax(why.to_string());
-    let mut out = Vec::with_capacity(json.len());
+    let mut cbor = JsonAsCbor { bytes: Vec::with_capacity(json.len()), max: usize::MAX, refuses_repeated_keys: false };
     let mut reader = serde_json::Deserializer::from_slice(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json));
-    Put(&mut out).deserialize(&mut reader).map_err(syntax)?;
+    cbor.deserialize(&mut reader).map_err(syntax)?;
     reader.end().map_err(syntax)?;
-    Ok(out)
+    Ok(cbor.bytes)
 }
 
 struct Writer<'a> {
@@ -161,18 +161,27 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Appends what serde reads as CBOR.
-struct Put<'a>(&'a mut Vec<u8>);
+/// Appends what a parser of JSON reads, as CBOR.
+#[derive(Debug)]
+pub struct JsonAsCbor {
+    /// The CBOR so far.
+    pub bytes: Vec<u8>,
+    /// Reading fails as soon as the CBOR has more bytes.
+    pub max: usize,
+    /// Whether reading fails for an object with a key twice.
+    pub refuses_repeated_keys: bool,
+}
 
-impl<'de> DeserializeSeed<'de> for Put<'_> {
+impl<'de> DeserializeSeed<'de> for &mut JsonAsCbor {
     type Value = ();
 
     fn deserialize<D: serde::Deserializer<'de>>(self, reader: D) -> Result<(), D::Error> {
-        reader.deserialize_any(self)
+        reader.deserialize_any(&mut *self)?;
+        if self.bytes.len() > self.max { Err(D::Error::custom("it is too large")) } else { Ok(()) }
     }
 }
 
-impl<'de> Visitor<'de> for Put<'_> {
+impl<'de> Visitor<'de> for &mut JsonAsCbor {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -180,56 +189,66 @@ impl<'de> Visitor<'de> for Put<'_> {
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<(), E> {
-        put_simple(self.0, if value { 21 } else { 20 });
+        put_simple(&mut self.bytes, if value { 21 } else { 20 });
         Ok(())
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {
-        put_simple(self.0, 22);
+        put_simple(&mut self.bytes, 22);
         Ok(())
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<(), E> {
-        put_head(self.0, major::UNSIGNED, value);
+        put_head(&mut self.bytes, major::UNSIGNED, value);
         Ok(())
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<(), E> {
         let major = if value < 0 { major::NEGATIVE } else { major::UNSIGNED };
         // The argument of a negative integer is -1 - n, which is its complement.
-        put_head(self.0, major, if value < 0 { !value } else { value }.unsigned_abs());
+        put_head(&mut self.bytes, major, if value < 0 { !value } else { value }.unsigned_abs());
         Ok(())
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<(), E> {
-        put_float(self.0, value);
+        put_float(&mut self.bytes, value);
         Ok(())
     }
 
     fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        put_head(self.0, major::TEXT, text.len() as u64);
-        self.0.extend_from_slice(text.as_bytes());
+        put_head(&mut self.bytes, major::TEXT, text.len() as u64);
+        self.bytes.extend_from_slice(text.as_bytes());
         Ok(())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        let reserved = reserve_head(self.0);
+        let reserved = reserve_head(&mut self.bytes);
         let mut count = 0;
-        while items.next_element_seed(Put(self.0))?.is_some() {
+        while items.next_element_seed(&mut *self)?.is_some() {
             count += 1;
         }
-        fill_head(self.0, reserved, major::ARRAY, count);
+        fill_head(&mut self.bytes, reserved, major::ARRAY, count);
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<(), A::Error> {
-        let reserved = reserve_head(self.0);
-        let mut count = 0;
-        while pairs.next_key_seed(Put(self.0))?.is_some() {
-            pairs.next_value_seed(Put(self.0))?;
+        let reserved = reserve_head(&mut self.bytes);
+        // A set of copies would take many times the memory of these positions.
+        let position = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(A::Error::custom);
+        let (mut count, mut keys) = (0, Vec::new());
+        while let (from, Some(())) = (position(&self.bytes)?, pairs.next_key_seed(&mut *self)?) {
+            if self.refuses_repeated_keys {
+                keys.push((from, position(&self.bytes)?));
+            }
+            pairs.next_value_seed(&mut *self)?;
             count += 1;
         }
-        fill_head(self.0, reserved, major::MAP, count);
+        let key = |&(from, to): &(u32, u32)| self.bytes.get(from as usize..to as usize);
+        keys.sort_unstable_by_key(key);
+        if !keys.is_sorted_by(|one, next| key(one) < key(next)) {
+            return Err(A::Error::custom("an object has a key twice"));
+        }
+        fill_head(&mut self.bytes, reserved, major::MAP, count);
         Ok(())
     }
 }

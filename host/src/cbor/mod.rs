@@ -19,7 +19,7 @@ pub use bellwether_cbor::{Difference, DifferenceKind, plain_form, special_items,
 pub use canonical::canonical;
 pub use check::check;
 pub use difference::difference;
-pub use json::{JsonFault, from_json, to_json};
+pub use json::{JsonAsCbor, JsonFault, from_json, to_json};
 pub use typed::{from_slice, to_vec, unwrap_bytes, wrap_bytes};
 
 pub(crate) use check::{Counts, check_and_count};
