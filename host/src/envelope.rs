@@ -116,7 +116,7 @@ const ENCRYPTED: u8 = 5;
 pub const HEADER: usize = 38;
 
 /// The size of the header in version 2, and of the part before the tags in later ones.
-pub const CLAIMABLE_HEADER: usize = 50;
+pub(crate) const CLAIMABLE_HEADER: usize = 50;
 
 /// The first bytes of every version.
 pub const MAGIC: [u8; 4] = [0x8b, b'b', b'w', b'e'];

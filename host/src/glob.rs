@@ -5,7 +5,7 @@ use std::fmt;
 use crate::error::{Error, Invalid, Limit};
 
 /// The longest pattern, in bytes. With longer ones, checking each key of a scan would take too long.
-pub const MAX_PATTERN: usize = 1024;
+pub(crate) const MAX_PATTERN: usize = 1024;
 
 /// A parsed pattern. `*` matches any number of characters, `?` any single one, `[abc]`, `[a-z]` and `[^a]` one of a set, and `\` makes the
 /// next character literal.

@@ -24,12 +24,14 @@ mod lock_type;
 mod rate_keys;
 mod tags;
 
-pub use escape::{escape, escape_char, escape_last, escape_last_char, unescape};
-pub use holder::{Holder, MAX_HOLDER};
+pub use escape::{escape, escape_last, unescape};
+pub(crate) use escape::escape_char;
+pub use holder::Holder;
 pub use key_prefixes::KeyPrefixes;
 pub use lock_type::{LockMode, LockType};
 pub(crate) use rate_keys::{is_entry, is_rate_key, rate_key};
-pub use tags::{MAX_TAG, MAX_TAGS, check_tag, check_tags, is_tag, tag_key};
+pub use tags::{MAX_TAG, MAX_TAGS, is_tag, tag_key};
+pub(crate) use tags::{check_tag, check_tags};
 
 /// The longest lock or cache name, in bytes.
 pub const MAX_NAME: usize = 512;

@@ -30,7 +30,7 @@ pub use super::read::lookup::wait_of;
 pub use super::update::revision::{CborChange, Committed};
 
 /// The most gets that can be joined. Their values have at most 1 MiB together.
-pub const JOINED_GETS: usize = 64;
+pub(crate) const JOINED_GETS: usize = 64;
 
 /// The arguments or results of a call, one for each key. A list of one is not allocated.
 pub type List<T> = SmallVec<[T; 1]>;
@@ -46,7 +46,7 @@ pub trait AsKey {
 pub struct GetOptions<'a> {
     /// The CBOR from which the values are computed.
     pub content: Option<&'a [u8]>,
-    /// Whether the keys are the gets of independent tasks, of which there are at most [`JOINED_GETS`]. Such a call never claims an
+    /// Whether the keys are the gets of independent tasks, of which there are at most `JOINED_GETS`. Such a call never claims an
     /// entry and never waits for memory: it defers the key.
     pub joined: bool,
 }
@@ -419,7 +419,7 @@ impl Answer {
 
     /// Whether the caller has to ask for this key alone.
     #[must_use]
-    pub fn is_deferred(&self) -> bool {
+    pub(crate) fn is_deferred(&self) -> bool {
         self.reading == Reading::Deferred
     }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::BearerTokens;
 use crate::error::{Error, Invalid};
 use crate::names::CACHES;
-use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Tenant, Wasm};
+use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Tenant};
 
 /// A guest with a table `[guests.NAME]` in the configuration.
 #[derive(Debug, Clone)]
@@ -62,14 +62,6 @@ impl ConfiguredGuest {
     #[must_use]
     pub fn source(&self) -> ComponentSource {
         ComponentSource::from(&self.component).pin(self.digest)
-    }
-
-    /// Reads the file of [`ConfiguredGuest::source`] on this thread.
-    ///
-    /// # Errors
-    /// [`Invalid::Component`] for a file that cannot be read, and [`Invalid::WrongDigest`] for one with another digest.
-    pub fn read(&self) -> Result<Wasm, Error> {
-        self.source().read(u64::MAX).map(Wasm::from)
     }
 
     /// Adds the tenant with its name and its policy. Load [`ConfiguredGuest::source`] with it.

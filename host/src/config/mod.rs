@@ -129,18 +129,6 @@ impl Config {
         explain::most_similar(name, self.guests.keys().map(String::as_str))
     }
 
-    /// The address of the store; `None` if it comes from the environment.
-    #[must_use]
-    pub fn store_url(&self) -> Option<&str> {
-        self.store.url()
-    }
-
-    /// The address of the store for locks alone; `None` if there is no such store, or if its address comes from the environment.
-    #[must_use]
-    pub fn lock_store_url(&self) -> Option<&str> {
-        self.lock_store.as_ref()?.url()
-    }
-
     /// Checks the addresses and time-outs of the stores, without a connection and without the environment.
     ///
     /// # Errors

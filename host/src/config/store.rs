@@ -39,11 +39,6 @@ impl ConfiguredStore {
         Self::of(store, resolve)
     }
 
-    /// `None` if it comes from the environment.
-    pub(super) fn url(&self) -> Option<&str> {
-        self.url_env.is_none().then(|| self.builder.url())
-    }
-
     /// The same settings with this address. Another server does not get the secrets that belong to the configured one.
     pub(super) fn at(self, address: String) -> Self {
         let is_meant = match &self.url_env {

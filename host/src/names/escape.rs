@@ -19,12 +19,12 @@ pub fn escape_last(text: &str) -> Cow<'_, str> {
 }
 
 /// The output of [`escape`] for one character.
-pub fn escape_char(c: char, out: &mut String) {
+pub(crate) fn escape_char(c: char, out: &mut String) {
     if c == ':' { out.push_str("%3A") } else { escape_last_char(c, out) }
 }
 
 /// The output of [`escape_last`] for one character.
-pub fn escape_last_char(c: char, out: &mut String) {
+fn escape_last_char(c: char, out: &mut String) {
     if c.is_control() || matches!(c, '%' | '{' | '}') {
         for byte in c.encode_utf8(&mut [0; 4]).bytes() {
             // Writing to a string cannot fail.

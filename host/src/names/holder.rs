@@ -9,7 +9,7 @@ use gethostname::gethostname;
 use crate::error::{Error, Invalid, Limit};
 
 /// The longest label of a holder, in bytes.
-pub const MAX_HOLDER: usize = 64;
+const MAX_HOLDER: usize = 64;
 
 /// The visible label of a process that holds locks. The token itself stays secret. By default the label is `<hostname>:<pid>`, or only the
 /// pid if the host's name is unknown.

@@ -29,7 +29,7 @@ pub fn is_tag(rest: &str) -> bool {
 ///
 /// # Errors
 /// [`Invalid::Empty`], [`Limit::Size`] for one of over [`MAX_TAG`] bytes, [`Limit::Count`] for more than [`MAX_TAGS`].
-pub fn check_tags<T: AsRef<str>>(tags: impl IntoIterator<Item = T>) -> Result<Vec<String>, Error> {
+pub(crate) fn check_tags<T: AsRef<str>>(tags: impl IntoIterator<Item = T>) -> Result<Vec<String>, Error> {
     let mut checked = Vec::new();
     for tag in tags {
         let tag = tag.as_ref();
@@ -48,7 +48,7 @@ pub fn check_tags<T: AsRef<str>>(tags: impl IntoIterator<Item = T>) -> Result<Ve
 ///
 /// # Errors
 /// As for [`check_tags`].
-pub fn check_tag(tag: &str) -> Result<(), Error> {
+pub(crate) fn check_tag(tag: &str) -> Result<(), Error> {
     if tag.is_empty() {
         return Err(Invalid::Empty { what: "tag" }.into());
     }

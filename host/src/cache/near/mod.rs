@@ -193,12 +193,6 @@ impl Cache {
         }
     }
 
-    /// Whether reads can be answered by copies in this process.
-    #[cfg(feature = "component")]
-    pub(crate) fn has_near_cache(&self) -> bool {
-        self.near_cache().is_some()
-    }
-
     /// Notes that an entry is about to be read for a copy. `None` if changes of the entry may be missed.
     pub(super) fn begin_copy(&self, near: &NearCache, key: &str) -> Option<ReadToken> {
         let token = near.state.begin_read(key, Instant::now());

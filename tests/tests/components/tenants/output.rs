@@ -123,7 +123,7 @@ async fn output_lines_name_the_stream_and_the_tenant_of_a_configured_guest() {
     let config =
         Config::parse(&format!("version = 1\n[guests.reports]\nprefix = 'r:'\ncomponent = '{}'", file.display())).unwrap();
     let reports = config.guest("reports").unwrap();
-    let of_tenant = reports.tenant(&runtime).unwrap().load(reports.read().unwrap()).await.unwrap();
+    let of_tenant = reports.tenant(&runtime).unwrap().load(reports.source()).await.unwrap();
     let own = runtime.unlisted_tenant(reports.name(), reports.policy().clone()).unwrap();
     for guest in [of_tenant, own.load(reports.source()).await.unwrap()] {
         for (args, line) in [(["open", "0"], "reports out: all 0 opened"), (["fail", "größe\r"], "reports err: größe")] {
