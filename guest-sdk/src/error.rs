@@ -152,7 +152,8 @@ mod tests {
     fn errors_of_the_host_keep_their_flags_whatever_errors_follow() {
         let flags = [(false, false), (true, false), (true, true)];
         for kind in [ErrorKind::Unavailable, ErrorKind::Stage] {
-            let of = |message, (transient, may_have_happened)| Error::from(WitError { kind, message, transient, may_have_happened });
+            let of =
+                |message, (transient, may_have_happened)| Error::from(WitError { kind, message, transient, may_have_happened });
             let errors = flags.map(|flags| of("the same text".to_owned(), flags));
             (0..1_000).for_each(|later| drop(of(later.to_string(), (true, false))));
             assert_eq!(errors.map(|error| (error.is_transient(), error.may_have_happened())), flags);

@@ -65,7 +65,15 @@ macro_rules! from_causes {
     )*};
 }
 
-from_causes!(Invalid(Invalid), Denied(Denied), Limit(Limit), Unavailable(Unavailable), NotHeld(NotHeld), Stage(StageError), Corrupt(Corrupt));
+from_causes!(
+    Invalid(Invalid),
+    Denied(Denied),
+    Limit(Limit),
+    Unavailable(Unavailable),
+    NotHeld(NotHeld),
+    Stage(StageError),
+    Corrupt(Corrupt)
+);
 
 impl Error {
     /// Whether the call is worth retrying after a pause: the store cannot be reached, is slow or fails over, a value could not be computed

@@ -101,11 +101,11 @@ pub use wasmtime;
 
 pub use cache::{Cache, Caches};
 pub use error::Error;
-#[doc(hidden)]
-pub use files::{limited_read, text};
 #[cfg(feature = "component")]
 #[doc(hidden)]
 pub use files::own_files;
+#[doc(hidden)]
+pub use files::{limited_read, text};
 pub use lock::Locks;
 #[doc(inline)]
 pub use names::Prefix;

@@ -24,8 +24,8 @@ mod lock_type;
 mod rate_keys;
 mod tags;
 
-pub use escape::{escape, escape_last, unescape};
 pub(crate) use escape::escape_char;
+pub use escape::{escape, escape_last, unescape};
 pub use holder::Holder;
 pub use key_prefixes::KeyPrefixes;
 pub use lock_type::{LockMode, LockType};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bellwether::cache::contract::{self, GetOptions, WriteOptions};
 use bellwether::Error;
+use bellwether::cache::contract::{self, GetOptions, WriteOptions};
 use bellwether::cache::{Cache, CacheSettings, Caches, EnvelopeChoice, ForeignLayout};
 use bellwether::cbor::difference;
 use bellwether::error::StageKind;

@@ -1,13 +1,13 @@
 //! The real program, as a shell runs it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "../../../tests/shared/cbor_calls.rs"]
-mod cbor_calls;
 mod application;
 mod aredis;
 mod bad_input;
 mod cache;
 mod call;
+#[path = "../../../tests/shared/cbor_calls.rs"]
+mod cbor_calls;
 mod check;
 mod check_schemas;
 mod components;

@@ -61,12 +61,15 @@ impl<M: Mode> Cache<M> {
         self.call(|cache| async move {
             let (content, wait) = (content.as_deref(), convert::wait(wait));
             let options = contract::LookupOptions { content, wait, tags: &tags };
-            let outcomes = contract::lookup(&cache, &keys, options, contract::rejecting(&unreadable)).await?.into_iter().map(|found| match found {
-                Found::Hit(value) => Outcome::Hit(value.into()),
-                Found::Vacant(vacancy) => Outcome::Vacant(Vacancy::new(vacancy, &runtime)),
-                Found::Busy => Outcome::Busy,
-                Found::Failed(why) => Outcome::Failed(why),
-            });
+            let outcomes =
+                contract::lookup(&cache, &keys, options, contract::rejecting(&unreadable)).await?.into_iter().map(|found| {
+                    match found {
+                        Found::Hit(value) => Outcome::Hit(value.into()),
+                        Found::Vacant(vacancy) => Outcome::Vacant(Vacancy::new(vacancy, &runtime)),
+                        Found::Busy => Outcome::Busy,
+                        Found::Failed(why) => Outcome::Failed(why),
+                    }
+                });
             Ok(outcomes.collect())
         })
     }

@@ -234,7 +234,10 @@ impl Cache {
         self.wait_for_fills().await;
         self.inner.store.browse(which, &mut collect).await?;
         let more = found.len() > limit;
-        Ok(Listing { entries: found.into_iter().take(limit).map(|(key, details)| self.found_entry(key, details)).collect(), more })
+        Ok(Listing {
+            entries: found.into_iter().take(limit).map(|(key, details)| self.found_entry(key, details)).collect(),
+            more,
+        })
     }
 
     /// Counts all entries, including those that were invalidated by a tag and are still in the store, and reads the details of

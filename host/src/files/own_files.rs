@@ -274,7 +274,11 @@ impl OwnFolder {
         let mark = draft.path().join(Self::MARK);
         create_folders(&mark)?;
         // Some archives leave empty folders out.
-        write(&mark.join("README"), b"bellwether manages the folder around this one. It can be deleted as a whole.\n", Replace::Nothing)?;
+        write(
+            &mark.join("README"),
+            b"bellwether manages the folder around this one. It can be deleted as a whole.\n",
+            Replace::Nothing,
+        )?;
         fs::rename(&draft, path).map_err(failed(path))
     }
 

@@ -16,7 +16,7 @@ use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call};
 use super::lock::GuardEntry;
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
-use crate::cache::contract::{self, Answer, List, Committed, JOINED_GETS, Revision, WriteOptions};
+use crate::cache::contract::{self, Answer, Committed, JOINED_GETS, List, Revision, WriteOptions};
 use crate::cache::{Cache, Found, Vacancy};
 use crate::error::{Error, Invalid, Limit};
 use crate::lock::contract::AnyGuard;
@@ -213,8 +213,7 @@ async fn lookup(
     let reserved: Vec<_> = guest.with(|view| keys.iter().map(|_| view.reserve(1)).collect::<Result<_, _>>())?;
     let _observed = guest.observe_entry_wait(&call.native, &keys);
     let found = call.perform_waiting(&mut guest, move |cache| async move {
-        let options =
-            contract::LookupOptions { content: content.as_deref(), wait: wait.into(), tags: &tags };
+        let options = contract::LookupOptions { content: content.as_deref(), wait: wait.into(), tags: &tags };
         contract::lookup(&cache, &keys, options, contract::rejecting(&unreadable)).await
     });
     let found = found.await?;

@@ -18,8 +18,8 @@ use super::status::ForwardReason;
 use super::uri::IgnoredParameters;
 use super::vary::EntryAddress;
 use crate::cache::contract::{self, GetOptions, LookupOptions};
-use crate::clock::Wait;
 use crate::cache::{Cache, Found, Vacancy};
+use crate::clock::Wait;
 use crate::clock::after;
 use crate::error::Error;
 

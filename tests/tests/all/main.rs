@@ -4,8 +4,6 @@
 //! `long_runs` has the further cases of a model, or a long herd.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "../../shared/cbor_calls.rs"]
-mod cbor_calls;
 mod addresses;
 mod attempts;
 mod cache_backlog;
@@ -22,6 +20,8 @@ mod cache_shared_reads;
 mod cache_suite;
 mod cache_sweeps;
 mod cache_tags;
+#[path = "../../shared/cbor_calls.rs"]
+mod cbor_calls;
 mod clocks;
 mod connections;
 mod fuzz_corpus;

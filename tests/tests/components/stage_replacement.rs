@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use bellwether::cache::contract::{self, Filling, WriteOptions};
 use bellwether::cache::Cache;
+use bellwether::cache::contract::{self, Filling, WriteOptions};
 use bellwether::envelope::digests;
 use bellwether::error::{Corrupt, Error, Invalid};
 use bellwether::runtime::{StageOptions, StoreChoice, Wasm};

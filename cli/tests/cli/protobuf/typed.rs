@@ -9,8 +9,8 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::cbor_calls::CborCalls as _;
 use super::*;
+use crate::cbor_calls::CborCalls as _;
 
 const PROTO3: &str = r#"
 syntax = "proto3";

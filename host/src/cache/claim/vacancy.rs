@@ -141,7 +141,12 @@ impl Vacancy {
     }
 
     /// Stores a value with further tags. That can be repeated after an error; after an answer it returns false.
-    pub(in crate::cache) async fn fill_one(&self, value: Bytes, expire: Option<Duration>, tags: &[String]) -> Result<bool, Error> {
+    pub(in crate::cache) async fn fill_one(
+        &self,
+        value: Bytes,
+        expire: Option<Duration>,
+        tags: &[String],
+    ) -> Result<bool, Error> {
         let cache = &self.cache;
         let all_tags = (!tags.is_empty()).then(|| check_tags(cache.tags.iter().chain(tags))).transpose();
         let all_tags = all_tags.inspect_err(|error| cache.count_not_stored(error))?;

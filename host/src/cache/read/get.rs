@@ -89,10 +89,7 @@ impl Cache {
     }
 
     /// The get of one key.
-    pub(in crate::cache) fn get_one<'a>(
-        &'a self,
-        key: KeyParts<'a>,
-    ) -> impl Future<Output = Result<Outcome<Bytes>, Error>> + 'a {
+    pub(in crate::cache) fn get_one<'a>(&'a self, key: KeyParts<'a>) -> impl Future<Output = Result<Outcome<Bytes>, Error>> + 'a {
         let get = async move { self.read_one(key, &self.request(Purpose::Get, as_cbor)).await };
         self.timed(Operation::Get, get)
     }

@@ -184,7 +184,8 @@ impl BellwetherCtxView<'_> {
     async fn set_values(&mut self, this: &Resource<BucketEntry>, values: Vec<(String, Vec<u8>)>) -> Result<(), Failure> {
         let call = Call::begin(&mut self.caller(), this, sizes(values.iter().map(|(key, value)| key.len() + value.len())))?;
         let values: Vec<_> = values.into_iter().map(|(key, value)| (key, Bytes::from(cbor::wrap_bytes(&value)))).collect();
-        call.perform(|bucket| async move { contract::set(&bucket.0, values, None, WriteOptions::default()).await.map(drop) }).await
+        call.perform(|bucket| async move { contract::set(&bucket.0, values, None, WriteOptions::default()).await.map(drop) })
+            .await
     }
 
     async fn delete_values(&mut self, this: &Resource<BucketEntry>, keys: Vec<String>) -> Result<(), Failure> {

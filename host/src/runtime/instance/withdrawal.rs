@@ -33,7 +33,8 @@ impl SystemAccess {
             self.directories.iter().find(is_lost).map(|Directory { guest, write, .. }| {
                 format!("{}the directory {guest:?}", if *write { "writing to " } else { "" })
             });
-        let lost = Some(Right::Directory).zip(directory).or_else(|| Some((Right::Network, self.sockets.as_ref()?.withdrawn(&policy)?)));
+        let lost =
+            Some(Right::Directory).zip(directory).or_else(|| Some((Right::Network, self.sockets.as_ref()?.withdrawn(&policy)?)));
         lost.map_or(Ok(()), |(right, what)| Err(Denied::NotGranted { right, what }))
     }
 

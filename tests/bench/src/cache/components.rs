@@ -10,8 +10,8 @@ use bellwether::stage::Stages;
 use bellwether::stage::component::{StageEngine, StageEngineOptions, StageLimits};
 use bellwether::store::StoreBuilder;
 
-use crate::cache::cbor_calls::CborCalls as _;
 use super::{KEY, document_value, get, near, prepare, throughput};
+use crate::cache::cbor_calls::CborCalls as _;
 use crate::measure::{Figure, median, micros};
 use crate::report::Report;
 use crate::start::load;

@@ -9,8 +9,8 @@ use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 use tokio::time::sleep;
 
-use crate::cache::cbor_calls::CborCalls as _;
 use super::document_value;
+use crate::cache::cbor_calls::CborCalls as _;
 use crate::cached::Cached;
 use crate::measure::{Figure, median, micros};
 use crate::report::Report;

@@ -11,8 +11,8 @@ use futures_util::future::try_join_all;
 use redis::Pipeline;
 use redis::aio::MultiplexedConnection;
 
-use crate::cache::cbor_calls::CborCalls as _;
 use super::document_value;
+use crate::cache::cbor_calls::CborCalls as _;
 use crate::measure::{Figure, in_turn_async};
 use crate::report::Report;
 

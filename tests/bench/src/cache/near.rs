@@ -7,8 +7,8 @@ use bellwether::cache::{Cache, CacheSettings, Caches, NearLimits, StageChoice};
 use bellwether::store::StoreBuilder;
 use redis::aio::MultiplexedConnection;
 
-use crate::cache::cbor_calls::CborCalls as _;
 use super::{KEY, document_text, document_value, raw_get};
+use crate::cache::cbor_calls::CborCalls as _;
 use crate::cached::Cached;
 use crate::measure::{Figure, each, median, micros, percentile};
 use crate::report::Report;

@@ -64,7 +64,9 @@ impl Subject {
     pub(super) async fn call(&self) -> Result<End> {
         let command = format!("compute {}", self.steps);
         let answer = match &self.guest {
-            Guest::Plugin(plugin) => bellwether::call!(plugin, call_perform(&command)).await.map(|text| text == "ok").map_err(Unserved::from),
+            Guest::Plugin(plugin) => {
+                bellwether::call!(plugin, call_perform(&command)).await.map(|text| text == "ok").map_err(Unserved::from)
+            }
             Guest::Handler(handler) => {
                 let request = hyper::Request::get("http://bench.test/").header("commands", command).body(String::new())?;
                 let mut response = handler.handle(request).await;

@@ -1,8 +1,8 @@
 //! Tags during failovers: invalidated entries are never read again, and entries whose tags are lost are misses.
 
-use bellwether::cache::contract::{self, Filling, WriteOptions};
 use bellwether::Error;
 use bellwether::cache::Vacancy;
+use bellwether::cache::contract::{self, Filling, WriteOptions};
 use bellwether::names::{Prefix, entry_prefix, tag_key};
 use bellwether_tests::{Sentinel, until};
 use bytes::Bytes;

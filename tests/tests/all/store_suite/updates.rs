@@ -4,8 +4,8 @@ use bellwether::cache::contract::{self, CborChange, Committed, WriteOptions};
 use bellwether::cache::{CacheSettings, Change, EnvelopeChoice, Found, Herd, Pinned, Rate};
 use bellwether::{Cache, Caches};
 
-use crate::cbor_calls::CborCalls as _;
 use super::*;
+use crate::cbor_calls::CborCalls as _;
 
 const HOUR: Duration = Duration::from_hours(1);
 
