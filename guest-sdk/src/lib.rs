@@ -94,6 +94,8 @@ mod rate;
 mod run;
 mod stage;
 mod stage_settings;
+#[cfg(all(test, not(target_family = "wasm")))]
+mod stored_data;
 pub mod system;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;

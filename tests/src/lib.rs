@@ -16,6 +16,7 @@ mod python;
 mod registry;
 pub mod sentinel;
 pub mod server;
+pub mod stored;
 mod version;
 pub mod wait;
 mod without_proc;

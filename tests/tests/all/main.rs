@@ -42,3 +42,4 @@ mod stepped_clock;
 mod store_faults;
 mod store_outage;
 mod store_suite;
+mod stored_data;

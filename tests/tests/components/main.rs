@@ -24,4 +24,5 @@ mod stage_entries;
 mod stage_replacement;
 mod stage_settings;
 mod stage_wasi_0_3;
+mod stored_data;
 mod tenants;
