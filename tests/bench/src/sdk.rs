@@ -95,7 +95,9 @@ impl Bench<'_> {
         }
         let reuse = format!("--reuse={TEMPLATE_REUSE}");
         let Some(ours) = self.serve(&format!("{language}-values"), &[&reuse]).await? else {
-            calls.iter().for_each(|(call, _)| report.skip(&case(call), &MISSING));
+            for (call, _) in calls {
+                report.skip(&case(call), &MISSING);
+            }
             return Ok(());
         };
         for (call, json) in calls {
