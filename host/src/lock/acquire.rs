@@ -22,8 +22,7 @@ use super::wait_queue::{DirectAttempt, FullLease, TokenInUse, WaiterHandle, Wake
 use super::{Lock, metrics, runtime};
 use crate::clock::{Millis, Wait, after};
 use crate::error::{Error, Limit, LossReason, NotHeld, Unavailable, UnavailableReason};
-use crate::names::LockKeys;
-use crate::store::{AcquireRequest, Attempt, QueueMode, Renewal, Route, Token};
+use crate::store::{AcquireRequest, Attempt, QueueMode, Route, Token};
 use crate::util::backoff::{back_off, random};
 use crate::util::supervisor::{Phase, Ticket};
 
@@ -287,8 +286,7 @@ impl<'a> PendingAcquire<'a> {
     async fn confirm_grant(&mut self) -> Result<Option<(u64, Lease)>, Error> {
         let Lock { shared, keys, options, .. } = self.lock;
         self.start_request();
-        let grant = Renewal { lock: LockKeys::clone(keys), token: self.token()?, lease: options.lease };
-        let fence = shared.queues.store().confirm(&grant).await?;
+        let fence = shared.queues.store().confirm(keys, &self.token()?, options.lease).await?;
         let now = Instant::now();
         Ok(fence.zip(Some(self.full_lease(now)).filter(|lease| !lease.is_over(now))))
     }

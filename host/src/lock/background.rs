@@ -20,7 +20,7 @@ use super::wait_queue::queue::HandoffOffer;
 use crate::clock::{Millis, after};
 use crate::error::{Error, UnavailableReason};
 use crate::names::{LockKeys, LockMode, LockType, Prefix};
-use crate::store::{AcquireRequest, HandoffOutcome, ReleaseOutcome, Token, is_forgotten_release};
+use crate::store::{AcquireRequest, ReleaseOutcome, Token, is_forgotten_release};
 use crate::util::backoff::{back_off, random};
 use crate::util::supervisor::{Supervised, Supervisor, TASK_PATIENCE};
 
@@ -214,13 +214,8 @@ pub(super) async fn release_and_hand_off(
     let handoff = queues.begin_handoff(lock);
     let offer = handoff.offer.clone();
     let release = HandoffOffer::release(offer.as_ref(), token, withdraws);
-    let answer = if offer.as_ref().is_some_and(|offer| offer.in_full) {
-        queues.store().hand_off(lock, release).await
-    } else {
-        queues.store().release(lock, release).await.map(HandoffOutcome::Released)
-    };
+    let answer = queues.store().release(lock, release).await;
     handoff.complete(answer.as_ref().ok().copied());
-    let answer = answer.map(ReleaseOutcome::from);
     if matches!(answer, Ok(ReleaseOutcome::Passed { .. })) {
         metrics::passed_on();
     }

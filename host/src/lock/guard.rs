@@ -270,9 +270,9 @@ impl Guard {
         let store = held.lease_store().await;
         let (sent, route) = (Instant::now(), held.route(store));
         let mut uncertain = UncertainRenewal { held, sent, known: false };
-        let Some(mut status) = store.renew_at_least(&renewal).await.pop().transpose()? else { return Ok(()) };
+        let Some(mut status) = store.renew(&renewal).await.pop().transpose()? else { return Ok(()) };
         if may_shorten && lease.is_some_and(|lease| status.exceeds(lease)) {
-            status = held.reset(store, &renewal).await.unwrap_or(Ok(status))?;
+            status = held.reset(store, lease).await.unwrap_or(Ok(status))?;
         }
         let status = held.confirm_with_replicas(store, status, sent, route, RenewalWaiter::Caller).await?;
         uncertain.known = true;

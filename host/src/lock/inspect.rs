@@ -7,41 +7,35 @@ use futures_util::future::try_join_all;
 use super::{Locks, metrics};
 use crate::error::Error;
 use crate::names::{LockKeys, LockType};
-use crate::store::{BreakOutcome, HolderInfo, TimedLockInfo};
+use crate::store::{BreakOutcome, HolderInfo, LockInfo, LockSelection};
 
-/// A lock that was held when it was inspected: a plain lock, a read-write lock, or a semaphore.
-#[derive(Debug, Clone, Eq)]
-pub struct HeldLock(TimedLockInfo);
-
-/// A lock that has not changed is equal, whenever it was inspected.
-impl PartialEq for HeldLock {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.info == other.0.info
-    }
-}
+/// A lock that was held when it was inspected: a plain lock, a read-write lock, or a semaphore. A lock that has not changed is
+/// equal, whenever it was inspected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeldLock(LockInfo);
 
 impl HeldLock {
-    fn new(mut timed: TimedLockInfo) -> Self {
-        timed.info.holders.sort_by_key(|holder| holder.fence);
-        Self(timed)
+    fn new(mut info: LockInfo) -> Self {
+        info.holders.sort_by_key(|holder| holder.fence);
+        Self(info)
     }
 
     /// The lock's name, without the prefix.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.0.info.lock.name()
+        self.0.lock.name()
     }
 
     /// The type of the lock.
     #[must_use]
     pub fn lock_type(&self) -> LockType {
-        self.0.info.lock.form()
+        self.0.lock.form()
     }
 
     /// Its holders, by their fences. A plain lock has one. For others, these are at most the thousand whose leases end first.
     #[must_use]
     pub fn holders(&self) -> &[HolderInfo] {
-        &self.0.info.holders
+        &self.0.holders
     }
 
     /// How long one of its holders had held it when it was inspected, by the store's clock: since the holder acquired or adopted it.
@@ -54,19 +48,19 @@ impl HeldLock {
     /// The number of its holders.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.0.info.count
+        self.0.count
     }
 
     /// The last fence that was given; `None` if none is known.
     #[must_use]
     pub fn fence(&self) -> Option<u64> {
-        self.0.info.fence
+        self.0.fence
     }
 
     /// How many places in the store's queue were taken. Waiters of one process share a place, unless the lock is fair.
     #[must_use]
     pub fn waiters(&self) -> u64 {
-        self.0.info.waiters
+        self.0.waiters
     }
 }
 
@@ -80,8 +74,15 @@ impl Locks {
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn held_locks(&self) -> Result<Vec<HeldLock>, Error> {
         self.owner.charge(1)?;
-        let mut held: Vec<_> =
-            self.shared.queues.store().timed_sightings(&self.prefix).await?.into_iter().map(HeldLock::new).collect();
+        let mut held: Vec<_> = self
+            .shared
+            .queues
+            .store()
+            .inspect(LockSelection::Under(&self.prefix))
+            .await?
+            .into_iter()
+            .map(HeldLock::new)
+            .collect();
         held.sort_unstable_by(|one, other| (one.name(), one.lock_type()).cmp(&(other.name(), other.lock_type())));
         Ok(held)
     }
@@ -105,7 +106,7 @@ impl Locks {
         self.check_apart_from_caches(name)?;
         let keys = LockKeys::for_type(&self.prefix, name, lock_type)?;
         self.owner.charge(1)?;
-        Ok(self.shared.queues.store().timed_sight(&keys).await?.map(HeldLock::new))
+        Ok(self.shared.queues.store().inspect(LockSelection::One(&keys)).await?.pop().map(HeldLock::new))
     }
 
     /// Takes a lock away from a holder that was inspected, and gives it to the next waiter. Does nothing if that holder does not
@@ -118,7 +119,7 @@ impl Locks {
     /// [`Error::Unavailable`] if the store cannot be reached; the lock may or may not be broken then.
     #[doc(alias = "force unlock")]
     pub async fn break_lock(&self, seen: &HeldLock, holder: &HolderInfo) -> Result<BreakOutcome, Error> {
-        let lock = &seen.0.info.lock;
+        let lock = &seen.0.lock;
         let fingerprint = &holder.fingerprint;
         self.owner.charge(1)?;
         let broken = self.shared.queues.store().break_lock(lock, fingerprint).await?;

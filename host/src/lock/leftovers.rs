@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Locks;
 use crate::error::Error;
-use crate::store::HolderInfo;
+use crate::store::{HolderInfo, LockSelection};
 
 /// A lock with less time left is never broken. It ends as soon as the key of its fence would, unless a living holder renews it.
 pub(super) const LONG_LEASE: Duration = Duration::from_mins(5);
@@ -26,10 +26,10 @@ impl Locks {
         let held: HashSet<_> = held.map(|held| held.lock.key().to_owned()).collect();
         drop(guards);
         let mut leftovers = Vec::new();
-        for found in store.timed_sightings(&self.prefix).await? {
-            if !held.contains(found.info.lock.key()) {
-                let holders = found.info.holders.into_iter().filter(is_leftover);
-                leftovers.extend(holders.map(|holder| (found.info.lock.clone(), holder.fingerprint)));
+        for found in store.inspect(LockSelection::Under(&self.prefix)).await? {
+            if !held.contains(found.lock.key()) {
+                let holders = found.holders.into_iter().filter(is_leftover);
+                leftovers.extend(holders.map(|holder| (found.lock.clone(), holder.fingerprint)));
             }
         }
         let breaks = stream::iter(leftovers).map(Ok);

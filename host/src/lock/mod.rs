@@ -325,15 +325,14 @@ impl Lock {
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn is_locked(&self) -> Result<bool, Error> {
         self.owner.charge(1)?;
-        self.shared.queues.store().is_locked(&self.keys).await
+        Ok(self.shared.queues.store().count_holders(&self.keys, 1).await? > 0)
     }
 
     /// How many permits are free. A lock that is no semaphore has one.
     pub(crate) async fn available(&self) -> Result<u32, Error> {
-        let LockMode::Permit { of } = self.keys.share() else { return Ok(u32::from(!self.is_locked().await?)) };
+        let permits = if let LockMode::Permit { of } = self.keys.share() { of.get() } else { 1 };
         self.owner.charge(1)?;
-        let holders = self.shared.queues.store().holders(&self.keys).await?;
-        Ok(of.get().saturating_sub(u32::try_from(holders).unwrap_or(u32::MAX)))
+        Ok(permits.saturating_sub(self.shared.queues.store().count_holders(&self.keys, permits).await?))
     }
 
     /// Takes over the lock that [`Guard::hand_over`] gave up, with the token that it returned. The lease continues, and is

@@ -66,8 +66,9 @@ impl MultiLock {
             opened.insert(place, lock);
         }
         let first = opened.first().ok_or(Invalid::NoNames)?;
-        let store = locks.shared.queues.store();
-        if let Some(other) = opened.iter().find(|other| !store.same_step(&first.keys, &other.keys)) {
+        let slot_of = |lock: &Lock| locks.shared.queues.store().locate(lock.keys.key()).slot;
+        let slot = slot_of(first);
+        if let Some(other) = opened.iter().skip(1).find(|other| slot_of(other) != slot) {
             return Err(Invalid::Apart { one: first.name().to_owned(), other: other.name().to_owned() }.into());
         }
         Ok(Self { locks: opened.into() })

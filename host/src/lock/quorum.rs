@@ -248,7 +248,7 @@ pub(super) struct EarlyPoll<'a> {
 impl<'a> EarlyPoll<'a> {
     pub(super) fn begin(target: ConfirmTarget<'a>, token: &'a Token, ends: Option<Instant>) -> Option<Self> {
         let route = target.route.filter(|_| target.token_is_new)?;
-        let mut poll = target.store.replicas()?.survey(target.lock, token, ends, route);
+        let mut poll = target.store.replicas()?.start_poll(target.lock, token, ends, route);
         poll.ask_ahead();
         Some(Self { poll, began: Instant::now() })
     }
@@ -307,7 +307,7 @@ async fn poll_replicas(
     let Some((replicas, route)) = store.replicas().zip(route) else { return Err(too_few(store, quorum, 0)) };
     let mut poll = match early {
         Some(early) => early.poll,
-        None => replicas.survey(lock, token, ends, route),
+        None => replicas.start_poll(lock, token, ends, route),
     };
     if target.token_is_new {
         poll.token_is_new();

@@ -6,10 +6,21 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 
 use super::Token;
-use crate::names::{Holder, LockKeys, LockMode};
+use crate::names::{Holder, LockKeys, LockMode, Prefix};
+
+/// Which locks to inspect.
+#[derive(Debug, Clone, Copy)]
+pub enum LockSelection<'a> {
+    /// This lock.
+    One(&'a LockKeys),
+    /// The locks of every type under a prefix, in no particular order: on every node, in bounded batches, while they change. A lock that
+    /// stays held during the scan is found exactly once, also if a node fails over or keys move to another node. Not found are plain
+    /// locks that only other programs have taken within the last five minutes.
+    Under(&'a Prefix),
+}
 
 /// A held lock, as the store reports it: without the tokens.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 pub struct LockInfo {
     /// The keys of the lock. Their [`LockKeys::share`] has no meaning here.
     pub lock: LockKeys,
@@ -21,16 +32,15 @@ pub struct LockInfo {
     pub fence: Option<u64>,
     /// How many places in its queue are taken. Waiters of one process share a place, unless the lock is fair.
     pub waiters: u64,
+    /// When it was read, by the clock that its fences follow, in microseconds since 1970. `None` if they follow none.
+    pub read_at: Option<u64>,
 }
 
-/// A held lock, with the time at which the store has read it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TimedLockInfo {
-    /// The lock.
-    pub info: LockInfo,
-    /// The clock that the lock's fences follow, in microseconds since 1970. `None` if they follow none.
-    pub read_at: Option<u64>,
+/// A lock that has not changed is equal, whenever it was read.
+impl PartialEq for LockInfo {
+    fn eq(&self, Self { lock, holders, count, fence, waiters, read_at: _ }: &Self) -> bool {
+        (&self.lock, &self.holders, &self.count, &self.fence, &self.waiters) == (lock, holders, count, fence, waiters)
+    }
 }
 
 /// Fences from the clock have 16 digits. A smaller number stands for one that was lost.
@@ -39,13 +49,7 @@ const FIRST_CLOCK_FENCE: u64 = 1_000_000_000_000_000;
 /// Holders that are let in together get consecutive fences, which can be ahead of the clock by this many microseconds.
 const MAX_AHEAD: u64 = 1000;
 
-impl TimedLockInfo {
-    /// A lock that was read at this time.
-    #[must_use]
-    pub const fn new(info: LockInfo, read_at: Option<u64>) -> Self {
-        Self { info, read_at }
-    }
-
+impl LockInfo {
     /// How long a holder had held the lock. Its fence is the time at which it got the lock, unless the clock was set back.
     pub(crate) fn held_for(&self, holder: &HolderInfo) -> Option<Duration> {
         // Other programs take no fence, so the last one is that of an earlier holder.

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::{BreakOutcome, Fingerprint, LockInfo, Reply, TimedLockInfo, Token, Watch};
+use super::{BreakOutcome, Fingerprint, LockInfo, LockSelection, Reply, Token, Watch};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
+use crate::names::LockKeys;
 #[cfg(doc)]
 use crate::names::LockMode;
-use crate::names::{LockKeys, Prefix};
 
 /// How long the fence of a lock is kept after its lease. The clock gives larger ones by then. Programs lock each order or user by a
 /// name of its own, so this decides how much the store holds.
@@ -39,11 +39,8 @@ pub trait LockStore: Send + Sync {
 
     /// Tries once to take several plain locks with one token: all of them, if each is free or has this token already, and none otherwise.
     /// They get one fence, larger than that of every earlier holder of each, and the lease starts again. With `fair`, the attempt also fails
-    /// while others wait for one of the locks, even if it is free. Locks for which [`LockStore::same_step`] returns false are refused.
+    /// while others wait for one of the locks, even if it is free. Locks of different [slots](super::KeyLocation::slot) are refused.
     fn attempt_all<'a>(&'a self, locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> Reply<'a, AttemptAll>;
-
-    /// Whether both locks can be taken in one step. Sends nothing.
-    fn same_step(&self, one: &LockKeys, other: &LockKeys) -> bool;
 
     /// Takes over a lock from its holder `old`: `new` holds it from then on, with a larger fence and the same lease, and `old` cannot be
     /// used again. Repeating it is harmless and gives the same fence. `None` if neither token holds the lock, or if `new` was released
@@ -58,82 +55,34 @@ pub trait LockStore: Send + Sync {
     /// poll. This happens when the user has lost the right to look for subscribers. The same holds for [`LockStore::break_lock`].
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome>;
 
-    /// [`LockStore::release`] that gives `next` its full lease, so that no confirmation is needed. The grant stays short for a request
-    /// without a lease, and for a token that was released before. The default always leaves it short, so a store that wraps
-    /// another one should pass this on.
-    fn hand_off<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, HandoffOutcome> {
-        let released = self.release(lock, release);
-        Box::pin(async move { released.await.map(HandoffOutcome::Released) })
-    }
-
     /// Adds `by` to the remaining lease, if `token` holds the lock. Not repeated on a lost connection.
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus>;
 
-    /// Resets the leases of several locks, or removes their end, in one round trip per node. One answer for each, in the same order.
-    /// A lease that becomes shorter takes a second request, which is not repeated on a lost connection.
+    /// Renews the leases of several locks, or removes their end, in one round trip per node. One answer for each, in the same order.
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>>;
-
-    /// [`LockStore::renew`] that keeps a longer lease, so that it does no harm however late it arrives. The default resets the leases,
-    /// so a store that wraps another one should pass this on.
-    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
-        self.renew(renewals)
-    }
 
     /// Extends a grant to at least the full lease, and returns the holder's fence. That differs from the fence of the grant if the
     /// grant has ended, and the token has taken the lock again. `None` if the token does not hold the lock, or if the fence is not
-    /// known. The caller then makes an attempt, so the default sends nothing.
-    fn confirm<'a>(&'a self, grant: &'a Renewal) -> Reply<'a, Option<u64>> {
-        let _ = grant;
-        Box::pin(std::future::ready(Ok(None)))
-    }
+    /// known. The caller then makes an attempt.
+    fn confirm<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, lease: Option<Millis>) -> Reply<'a, Option<u64>>;
 
     /// Whether `token` holds the lock, and for how much longer.
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus>;
 
-    /// Whether anybody holds the lock, including other programs.
-    fn is_locked<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, bool>;
+    /// How many holders the lock has at the moment, including other programs. The count ends at `limit`, which is at least 1.
+    fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32>;
 
-    /// How many holders the lock has at the moment.
-    fn holders<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, u64>;
-
-    /// Reads who holds the lock, in whatever way, including other programs. `None` if nobody does.
-    fn sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<LockInfo>>;
-
-    /// Reads all held locks of every type under a prefix, in no particular order: on every node, in bounded batches, while they change. A
-    /// lock that stays held during the scan is found exactly once, also if a node fails over or keys move to another node. Not found are
-    /// plain locks that only other programs have taken within the last five minutes.
-    fn sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<LockInfo>>;
-
-    /// [`LockStore::sight`] with the time, for a store whose fences follow its clock. It tells how long the lock has been held.
-    fn timed_sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<TimedLockInfo>> {
-        let seen = self.sight(lock);
-        Box::pin(async move { Ok(seen.await?.map(|info| TimedLockInfo::new(info, None))) })
-    }
-
-    /// The same for [`LockStore::sightings`].
-    fn timed_sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<TimedLockInfo>> {
-        let seen = self.sightings(prefix);
-        Box::pin(async move { Ok(seen.await?.into_iter().map(|info| TimedLockInfo::new(info, None)).collect()) })
-    }
+    /// Reads who holds these locks, in whatever way, including other programs. A lock that nobody holds is left out.
+    fn inspect<'a>(&'a self, locks: LockSelection<'a>) -> Reply<'a, Vec<LockInfo>>;
 
     /// Takes the lock away from the given holder, if it still holds it in whatever way: its token cannot be used again, the fence rises above
     /// that holder's, and the lock goes to the next waiter as in a release. Repeating it is harmless and has the same answer, except for the
     /// fence, which may have risen, and for whether the lock was granted to a waiter, which may no longer be known.
     fn break_lock<'a>(&'a self, lock: &'a LockKeys, seen: &'a Fingerprint) -> Reply<'a, BreakOutcome>;
 
-    /// The server's `maxmemory-policy`, such as `allkeys-lru`, if it allows the server to evict held locks when its memory is full. `None`
-    /// for a store that evicts no locks or does not tell.
-    fn eviction(&self) -> Reply<'_, Option<String>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
-
-    /// Reports that the waiter with this token is ready for its turn, after the store has called it. If the turn comes within a
-    /// moment, the waiter is granted its full lease. A store that wraps another one should pass this on, and return the
-    /// other's [`Watch`] as it is.
-    fn report_ready<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, ()> {
-        let _ = (lock, token);
-        Box::pin(std::future::ready(Ok(())))
-    }
+    /// Reports that the waiter with this token is ready for its turn, after the store has [called](super::Notification::Called) it. If
+    /// the turn comes within a moment, the waiter is granted its full lease.
+    fn report_ready<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, ()>;
 
     /// Subscribes to grants of the lock to waiters of this process. On return the subscription is active: every later grant is either
     /// reported, or reported as possibly missed. All watches of one lock in a process share one subscription.
@@ -228,13 +177,16 @@ pub struct Release<'a> {
     pub next: Option<&'a AcquireRequest>,
     /// Whether `next` takes the last place in the queue instead.
     pub yields: bool,
+    /// Whether `next` gets its full lease, so that no confirmation is needed. The grant stays short for a request without a lease, and
+    /// for a token that was released before.
+    pub in_full: bool,
 }
 
 impl<'a> Release<'a> {
     /// Releases the lock to the next waiter in the queue.
     #[must_use]
     pub const fn of(token: &'a Token) -> Self {
-        Self { token, withdraws: None, next: None, yields: false }
+        Self { token, withdraws: None, next: None, yields: false, in_full: false }
     }
 }
 
@@ -252,37 +204,18 @@ pub struct Adopted {
 pub enum ReleaseOutcome {
     /// The token held the lock. It is free now, or held by a waiter of any process.
     Now,
-    /// The token held the lock, and `next` of the [`Release`] holds it now, for as long as its place in the queue would last.
+    /// The token held the lock, and `next` of the [`Release`] holds it now.
     Passed {
         /// Larger than that of every earlier holder.
         fence: u64,
+        /// Whether this very request has given it its full lease. Otherwise it can count only on as long as its place in the queue would
+        /// last. A repetition answers false, because the lease may have begun long before it.
+        in_full: bool,
     },
     /// The same token released the lock before: a reply was lost.
     Before,
     /// The token does not hold the lock.
     NotHeld,
-}
-
-/// The outcome of [`LockStore::hand_off`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum HandoffOutcome {
-    /// The token held the lock, and this request has given `next` its full lease.
-    InFull {
-        /// Larger than that of every earlier holder.
-        fence: u64,
-    },
-    /// Anything else. A repetition is among these, because the lease may have begun long before it.
-    Released(ReleaseOutcome),
-}
-
-impl From<HandoffOutcome> for ReleaseOutcome {
-    fn from(outcome: HandoffOutcome) -> Self {
-        match outcome {
-            HandoffOutcome::InFull { fence } => Self::Passed { fence },
-            HandoffOutcome::Released(outcome) => outcome,
-        }
-    }
 }
 
 /// Whether a token holds a lock.
@@ -303,7 +236,7 @@ impl LeaseStatus {
     }
 }
 
-/// A lease to reset.
+/// A lease to renew.
 #[derive(Debug, Clone)]
 pub struct Renewal {
     /// The lock.
@@ -312,6 +245,9 @@ pub struct Renewal {
     pub token: Token,
     /// The new remaining lease; `None` for no end.
     pub lease: Option<Millis>,
+    /// Whether a longer lease is cut to that. This takes a second request, which is not repeated on a lost connection. Otherwise a
+    /// longer lease stays, so that the renewal does no harm however late it arrives.
+    pub may_shorten: bool,
 }
 
 /// The answer to an attempt with a token that was released earlier.

@@ -49,14 +49,12 @@ pub use entries::{
     AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION,
     Replacement, StaleValue, SwapRequest, TagRequest, TagVersion, TouchOutcome, TouchRequest, Ttl, WriteCondition,
 };
-pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, MAX_HOLDERS, TimedLockInfo};
+pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, LockSelection, MAX_HOLDERS};
 use locks::already_released;
 pub use locks::{
-    AcquireRequest, Adopted, Attempt, AttemptAll, HandoffOutcome, LeaseStatus, LockStore, QueueMode, Release, ReleaseOutcome,
-    Renewal,
+    AcquireRequest, Adopted, Attempt, AttemptAll, LeaseStatus, LockStore, QueueMode, Release, ReleaseOutcome, Renewal,
 };
 pub(crate) use locks::{check_adoptable, is_forgotten_release};
-pub(crate) use notifications::WatchEvent;
 pub use notifications::{InvalidationListener, Notification, Tracking, Watch};
 pub use open::{StoreBuilder, StoreOptions};
 pub(crate) use replicas::MAX_STATEMENT_AGE;
@@ -68,7 +66,8 @@ pub type Reply<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
 /// A store of locks and cache entries.
 ///
-/// A store that wraps another one should pass on every method. `#[warn(clippy::missing_trait_methods)]` names those that it lacks.
+/// No method of the three traits has a default, so a store cannot leave out an operation by mistake. A store that wraps another
+/// one passes each request on whole.
 pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     /// The store's address, without its password, for errors and logs.
     fn address(&self) -> &str;
@@ -77,53 +76,51 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     fn check(&self) -> Reply<'_, ()>;
 
     /// The store's replicas, for locks of kind quorum. `None` for a store that cannot have any.
-    fn replicas(&self) -> Option<&dyn Replicas> {
-        None
-    }
+    fn replicas(&self) -> Option<&dyn Replicas>;
 
     /// The runtime that renews the leases and claims of a holder on the runtime `holder`, and releases what that holder leaves behind.
-    /// By default it is the same one, which the holder can block or end. A store that wraps another one should pass this on.
-    fn renewal_runtime(&self, holder: &Handle) -> Handle {
-        holder.clone()
-    }
+    /// If it is the same one, a holder that blocks or ends its runtime stops its own renewals.
+    fn renewal_runtime(&self, holder: &Handle) -> Handle;
 
     /// The same store with connections that only renew or release leases and claims, for such a request about `key`. It is the
     /// same one for all keys. `None`: use this store, for example because connecting takes longer than `patience`.
-    fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
-        let _ = (key, patience);
-        Box::pin(std::future::ready(None))
-    }
+    fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>>;
 
     /// The same store for the reads of a scan, whose requests do not count as uses of their keys when a server chooses what to evict.
     /// `None`: use this store.
-    fn untouching_store(&self) -> Option<Arc<dyn Store>> {
-        None
-    }
+    fn untouching_store(&self) -> Option<Arc<dyn Store>>;
 
-    /// The eviction policy of a server on which those requests count nevertheless. The store logs a warning with it at the first scan
-    /// that reads entries, unless this was called before.
-    fn eviction_by_scans(&self) -> Reply<'_, Option<String>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+    /// The `maxmemory-policy` of a server that has this risk, such as `allkeys-lru`. `None` if no server has it, or tells.
+    fn eviction_policy(&self, risk: EvictionRisk) -> Reply<'_, Option<String>>;
 
     /// How long a reply may take. An acquire ends at most this long after its time limit. `None`: it waits for each answer.
-    fn response_timeout(&self) -> Option<Duration> {
-        None
-    }
+    fn response_timeout(&self) -> Option<Duration>;
 
-    /// A number that is equal for keys on one server. Leases on different servers are renewed by separate calls, so that a silent
-    /// server delays only its own.
-    fn server_of(&self, key: &str) -> usize {
-        let _ = key;
-        0
-    }
-
-    /// Whether the server of this key is known to have been started again after `time`. It explains the loss of a lock.
-    fn has_restarted_since(&self, key: &str, time: Instant) -> bool {
-        let _ = (key, time);
-        false
-    }
+    /// Where a key is kept, as far as this process knows. Sends nothing.
+    fn locate(&self, key: &str) -> KeyLocation;
 
     /// This process's estimate of the store's clock, in milliseconds since 1970.
     fn now(&self) -> u64;
+}
+
+/// Where a key is kept. The default is for a store without servers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct KeyLocation {
+    /// A number that is equal for keys on one server. Leases on different servers are renewed by separate calls, so that a silent
+    /// server delays only its own.
+    pub server: usize,
+    /// A number that is equal for locks that [`LockStore::attempt_all`] can take in one step.
+    pub slot: u16,
+    /// When the server was last started again, at the latest, if this process has noticed that. It explains the loss of a lock.
+    pub restarted_at: Option<Instant>,
+}
+
+/// What can go wrong on a server that evicts keys when its memory is full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EvictionRisk {
+    /// It can evict locks that are held.
+    HeldLocks,
+    /// It counts the reads of [`Store::untouching_store`] as uses of their keys, and evicts other keys first. The store logs a warning
+    /// at the first scan that reads entries, unless it was asked about this risk before.
+    ScansCountAsUse,
 }

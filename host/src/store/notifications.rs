@@ -9,78 +9,42 @@ use tokio::time::Instant;
 /// An event on a watched lock or entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notification {
-    /// This token holds the lock now, for as long as its place in the queue would last.
+    /// This token holds the lock now.
     Granted {
         /// The token of an [`AcquireRequest`](super::AcquireRequest) that this process put into the queue.
         token: Token,
         /// Larger than that of every earlier holder.
         fence: u64,
+        /// Whether it has its full lease, because its waiter was ready. Otherwise the grant lasts as long as its place in the queue would.
+        in_full: bool,
     },
+    /// The turn of this token is near. Its waiter can [report that it is ready](super::LockStore::report_ready).
+    Called(Token),
+    /// A computation of the entry was in vain; see [`EntryStore::announce_step_back`](super::EntryStore::announce_step_back).
+    SteppedBack,
     /// Events may have been missed.
     Doubt,
 }
 
-/// A [`Notification`], or one of the events that only the stores of this crate have. Programs match on all notifications, so there
-/// cannot be more of them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis calls waiters"))]
-pub(crate) enum WatchEvent {
-    Notified(Notification),
-    /// The turn of this token is near. Its waiter can [report that it is ready](super::LockStore::report_ready).
-    Called(Token),
-    /// This token holds the lock now, with its full lease, because its waiter was ready.
-    GrantedInFull {
-        token: Token,
-        fence: u64,
-    },
-    /// See [`EntryStore::announce_step_back`](super::EntryStore::announce_step_back).
-    SteppedBack,
-}
-
 /// A subscription to one lock or entry. It ends when dropped.
 pub struct Watch {
-    source: Source,
+    notifications: UnboundedReceiver<Notification>,
     over: bool,
     _subscription: Box<dyn Send + Sync>,
-}
-
-enum Source {
-    Notifications(UnboundedReceiver<Notification>),
-    Events(UnboundedReceiver<WatchEvent>),
 }
 
 impl Watch {
     /// A watch that receives `notifications`. `subscription` is dropped with it.
     #[must_use]
     pub fn new(notifications: UnboundedReceiver<Notification>, subscription: Box<dyn Send + Sync>) -> Self {
-        Self { source: Source::Notifications(notifications), over: false, _subscription: subscription }
-    }
-
-    /// The same for a store that has more events.
-    pub(super) fn of_events(events: UnboundedReceiver<WatchEvent>, subscription: Box<dyn Send + Sync>) -> Self {
-        Self { source: Source::Events(events), over: false, _subscription: subscription }
+        Self { notifications, over: false, _subscription: subscription }
     }
 
     /// Waits for the next notification. Cancel-safe: a dropped call loses none.
     pub async fn next(&mut self) -> Notification {
-        loop {
-            match self.next_event().await {
-                WatchEvent::Notified(notification) => return notification,
-                WatchEvent::GrantedInFull { token, fence } => return Notification::Granted { token, fence },
-                WatchEvent::Called(_) | WatchEvent::SteppedBack => {}
-            }
-        }
-    }
-
-    /// The same with all events.
-    pub(crate) async fn next_event(&mut self) -> WatchEvent {
-        let event = match &mut self.source {
-            Source::Notifications(notifications) => notifications.recv().await.map(WatchEvent::Notified),
-            Source::Events(events) => events.recv().await,
-        };
-        match event {
-            Some(event) => event,
-            None if !std::mem::replace(&mut self.over, true) => WatchEvent::Notified(Notification::Doubt),
+        match self.notifications.recv().await {
+            Some(notification) => notification,
+            None if !std::mem::replace(&mut self.over, true) => Notification::Doubt,
             // Waiters have a poll interval and a deadline as well.
             None => std::future::pending().await,
         }
@@ -112,7 +76,7 @@ pub trait InvalidationListener: fmt::Debug + Send + Sync + 'static {
 
     /// Copies may be served until this time, unless a later call moves it. The store makes this call while it sees its tracking
     /// run. A runtime that stands still reports neither changes nor doubts.
-    fn trust_until(&self, _time: Instant) {}
+    fn trust_until(&self, time: Instant);
 
     /// This entry was written or deleted, or has expired.
     fn changed(&self, key: &str);
@@ -124,7 +88,7 @@ pub trait InvalidationListener: fmt::Debug + Send + Sync + 'static {
     fn doubt(&self);
 
     /// No more calls will come, because the runtimes that made them have ended. To continue, track again in another runtime.
-    fn ended(&self) {}
+    fn ended(&self);
 }
 
 /// Keeps an [`InvalidationListener`] informed until it is dropped.

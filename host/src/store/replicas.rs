@@ -22,7 +22,7 @@ pub trait Replicas: Send + Sync {
 
     /// Starts to poll the replicas of the server behind `route`: whether they hold the lock for `token`, and have received
     /// the request that made its lease last until `ends`. Nothing is sent before the poll is told to ask.
-    fn survey<'a>(
+    fn start_poll<'a>(
         &'a self,
         lock: &'a LockKeys,
         token: &'a Token,
@@ -39,25 +39,21 @@ pub struct Route(pub u64);
 /// the others.
 pub trait ReplicaPoll: Send {
     /// Says that the request was the first with this token, so a replica that has the token has received the request.
-    fn token_is_new(&mut self) {}
+    fn token_is_new(&mut self);
 
     /// Sends the questions that can travel with the first request of a new token. That request follows at once.
-    fn ask_ahead(&mut self) {}
+    fn ask_ahead(&mut self);
 
     /// Asks all replicas that have not confirmed the token and are not being asked already. With `doubtful`, the servers are also asked again
     /// for their list of replicas. Returns at once; [`ReplicaPoll::news`] gives the results.
     fn ask(&mut self, doubtful: bool);
 
     /// Whether only answers are missing, so that there is nothing to ask before this time unless there is news.
-    fn only_waits(&self, _until: Instant) -> bool {
-        false
-    }
+    fn only_waits(&self, until: Instant) -> bool;
 
     /// When the poll last waited for the list of replicas or for a connection to one: now, if it still does. The time that replicas
     /// have for their answers begins then.
-    fn prepared_at(&self) -> Option<Instant> {
-        None
-    }
+    fn prepared_at(&self) -> Option<Instant>;
 
     /// Waits until a replica has answered or a new one is known. Cancel-safe: a dropped call loses nothing.
     ///
@@ -66,9 +62,7 @@ pub trait ReplicaPoll: Send {
 
     /// The earliest and the latest time at which fewer than `needed` of the replicas that have confirmed the lock will have it, by their
     /// own clocks. `None` if they keep it as long as the primary.
-    fn lease_seen(&self, _needed: usize) -> Option<RangeInclusive<Instant>> {
-        None
-    }
+    fn lease_seen(&self, needed: usize) -> Option<RangeInclusive<Instant>>;
 }
 
 /// Which replicas have confirmed a lock.

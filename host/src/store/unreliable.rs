@@ -13,15 +13,15 @@ use super::browse::{Browse, ScanCallback};
 use super::memory::MemoryStore;
 use super::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry,
-    EntryStore, FillRequest, Fingerprint, HandoffOutcome, LeaseStatus, LockInfo, LockStore, QueueMode, Release, ReleaseOutcome,
-    Renewal, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, TimedLockInfo, Token, TouchOutcome, TouchRequest,
-    Ttl, Watch,
+    EntryStore, EvictionRisk, FillRequest, Fingerprint, KeyLocation, LeaseStatus, LockInfo, LockSelection, LockStore, QueueMode,
+    Release, ReleaseOutcome, Renewal, Replicas, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, Token,
+    TouchOutcome, TouchRequest, Ttl, Watch,
 };
 use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::glob::Glob;
-use crate::names::{LockKeys, Prefix};
+use crate::names::LockKeys;
 
 #[cfg(test)]
 mod faults;
@@ -126,15 +126,6 @@ impl UnreliableStore {
         self.inner.release(lock, Release::of(token)).await.map(|_| LeaseStatus::No)
     }
 
-    async fn send_renewals(
-        &self,
-        renewals: &[Renewal],
-        done: BoxFuture<'_, Vec<Result<LeaseStatus, Error>>>,
-    ) -> Vec<Result<LeaseStatus, Error>> {
-        let lost = join_all(renewals.iter().map(|renewal| self.lose(&renewal.lock, &renewal.token)));
-        self.send(Op::Renew, done, Some(Box::pin(lost))).await.unwrap_or_else(|why| vec![Err(why); renewals.len()])
-    }
-
     /// Delays, fails or performs the next request. `if_lost` takes the place of `done` if the lock was lost.
     async fn send<T>(&self, op: Op, done: impl Future<Output = T>, if_lost: Option<BoxFuture<'_, T>>) -> Result<T, Error> {
         match ((self.fate)(self.requests.fetch_add(1, Relaxed), op.request()), if_lost) {
@@ -222,18 +213,41 @@ impl Store for UnreliableStore {
         self.inner.check()
     }
 
-    #[cfg(test)]
-    fn replicas(&self) -> Option<&dyn super::Replicas> {
-        self.faults.fleet.as_ref().map(|fleet| fleet as &dyn super::Replicas)
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        #[cfg(test)]
+        if let Some(fleet) = &self.faults.fleet {
+            return Some(fleet);
+        }
+        None
     }
 
-    fn has_restarted_since(&self, key: &str, time: tokio::time::Instant) -> bool {
-        self.inner.has_restarted_since(key, time)
-    }
-
-    // `renewal_store` and `untouching_store` are not passed on: requests through another store would escape the faults.
     fn renewal_runtime(&self, holder: &Handle) -> Handle {
         self.inner.renewal_runtime(holder)
+    }
+
+    // Requests through another store would escape the faults.
+    fn renewal_store<'a>(&'a self, _: &'a str, _: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
+        Box::pin(async { None })
+    }
+
+    fn untouching_store(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
+
+    fn eviction_policy(&self, risk: EvictionRisk) -> Reply<'_, Option<String>> {
+        self.inner.eviction_policy(risk)
+    }
+
+    fn response_timeout(&self) -> Option<Duration> {
+        None
+    }
+
+    fn locate(&self, key: &str) -> KeyLocation {
+        #[cfg(test)]
+        if self.faults.apart {
+            return KeyLocation { slot: key.bytes().map(u16::from).sum(), ..self.inner.locate(key) };
+        }
+        self.inner.locate(key)
     }
 
     fn now(&self) -> u64 {
@@ -247,35 +261,15 @@ impl LockStore for UnreliableStore {
         AttemptAll attempt_all(locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> AttemptAll;
         Adopt adopt(lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Option<Adopted>;
         Watch watch(lock: &'a LockKeys) -> Watch;
-        Inspect is_locked(lock: &'a LockKeys) -> bool;
-        Inspect holders(lock: &'a LockKeys) -> u64;
-        Inspect sight(lock: &'a LockKeys) -> Option<LockInfo>;
-        Inspect sightings(prefix: &'a Prefix) -> Vec<LockInfo>;
-        Inspect timed_sight(lock: &'a LockKeys) -> Option<TimedLockInfo>;
-        Inspect timed_sightings(prefix: &'a Prefix) -> Vec<TimedLockInfo>;
+        Inspect count_holders(lock: &'a LockKeys, limit: u32) -> u32;
+        Inspect inspect(locks: LockSelection<'a>) -> Vec<LockInfo>;
         Break break_lock(lock: &'a LockKeys, seen: &'a Fingerprint) -> BreakOutcome;
-    }
-
-    fn same_step(&self, one: &LockKeys, other: &LockKeys) -> bool {
-        #[cfg(test)]
-        if self.faults.apart {
-            return one.key() == other.key();
-        }
-        self.inner.same_step(one, other)
     }
 
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome> {
         Box::pin(async move {
             let lost = async move { self.inner.release(lock, release).await.map(|_| ReleaseOutcome::NotHeld) };
             self.send(Op::Release, self.inner.release(lock, release), Some(Box::pin(lost))).await?
-        })
-    }
-
-    fn hand_off<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, HandoffOutcome> {
-        Box::pin(async move {
-            let not_held = HandoffOutcome::Released(ReleaseOutcome::NotHeld);
-            let lost = async move { self.inner.hand_off(lock, release).await.map(|_| not_held) };
-            self.send(Op::Release, self.inner.hand_off(lock, release), Some(Box::pin(lost))).await?
         })
     }
 
@@ -286,18 +280,22 @@ impl LockStore for UnreliableStore {
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
-        Box::pin(self.send_renewals(renewals, self.inner.renew(renewals)))
-    }
-
-    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
-        Box::pin(self.send_renewals(renewals, self.inner.renew_at_least(renewals)))
-    }
-
-    fn confirm<'a>(&'a self, grant: &'a Renewal) -> Reply<'a, Option<u64>> {
         Box::pin(async move {
-            let lost = async move { self.lose(&grant.lock, &grant.token).await.map(|_| None) };
-            self.send(Op::Renew, self.inner.confirm(grant), Some(Box::pin(lost))).await?
+            let lost = join_all(renewals.iter().map(|renewal| self.lose(&renewal.lock, &renewal.token)));
+            let renewed = self.send(Op::Renew, self.inner.renew(renewals), Some(Box::pin(lost))).await;
+            renewed.unwrap_or_else(|why| vec![Err(why); renewals.len()])
         })
+    }
+
+    fn confirm<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, lease: Option<Millis>) -> Reply<'a, Option<u64>> {
+        Box::pin(async move {
+            let lost = async move { self.lose(lock, token).await.map(|_| None) };
+            self.send(Op::Renew, self.inner.confirm(lock, token, lease), Some(Box::pin(lost))).await?
+        })
+    }
+
+    fn report_ready<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, ()> {
+        self.inner.report_ready(lock, token)
     }
 
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus> {

@@ -5,7 +5,9 @@ use std::time::Duration;
 use bellwether::Error;
 use bellwether::clock::Millis;
 use bellwether::names::LockKeys;
-use bellwether::store::{AcquireRequest, Attempt, Notification, QueueMode, Release, Store, Token, Watch};
+use bellwether::store::{
+    AcquireRequest, Attempt, LockInfo, LockSelection, Notification, QueueMode, Release, Store, Token, Watch,
+};
 use tokio::time::timeout;
 
 /// An acquire request whose place in the wait queue is kept for longer than a test waits.
@@ -23,6 +25,12 @@ pub(crate) trait Attempts {
 
     /// Acquires the lock, queues a waiter, and releases. Returns whether `watch` reports the grant to that waiter in time.
     async fn is_granted(&self, lock: &LockKeys, watch: &mut Watch, within: Duration) -> bool;
+
+    /// Whether anybody holds the lock.
+    async fn is_locked(&self, lock: &LockKeys) -> Result<bool, Error>;
+
+    /// Who holds the lock.
+    async fn lock_info(&self, lock: &LockKeys) -> Result<Option<LockInfo>, Error>;
 }
 
 impl Attempts for dyn Store {
@@ -50,5 +58,23 @@ impl Attempts for dyn Store {
         let received = received.await.is_ok();
         self.release(lock, Release { withdraws: Some(&acquire_request(&waiter, None)), ..Release::of(&waiter) }).await.unwrap();
         received
+    }
+
+    async fn is_locked(&self, lock: &LockKeys) -> Result<bool, Error> {
+        Ok(self.count_holders(lock, 1).await? > 0)
+    }
+
+    async fn lock_info(&self, lock: &LockKeys) -> Result<Option<LockInfo>, Error> {
+        Ok(self.inspect(LockSelection::One(lock)).await?.pop())
+    }
+}
+
+/// The next notification, except those that only tell a waiter that its turn is near. Whether these come depends on timing.
+pub(crate) async fn next_but_calls(watch: &mut Watch) -> Notification {
+    loop {
+        match watch.next().await {
+            Notification::Called(_) => {}
+            notification => return notification,
+        }
     }
 }

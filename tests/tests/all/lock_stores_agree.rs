@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use bellwether::Prefix;
 use bellwether::store::{
-    AcquireRequest, Attempt, AttemptAll, BreakOutcome, Fingerprint, HandoffOutcome, LeaseStatus, LockKeys, LockMode, Millis,
-    QueueMode, Release, ReleaseOutcome, Renewal, Store, StoreBuilder, Token,
+    AcquireRequest, Attempt, AttemptAll, BreakOutcome, Fingerprint, LeaseStatus, LockKeys, LockMode, Millis, QueueMode, Release,
+    ReleaseOutcome, Renewal, Store, StoreBuilder, Token,
 };
 use bellwether_tests::Server;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
+
+use crate::attempts::Attempts as _;
 
 const USERS: usize = 4;
 
@@ -21,8 +23,7 @@ const USERS: usize = 4;
 enum Call {
     Attempt(QueueMode),
     AttemptAll { fair: bool },
-    Release { withdraws: bool, next: Option<usize>, yields: bool },
-    HandOff { next: usize, yields: bool },
+    Release { withdraws: bool, next: Option<usize>, yields: bool, in_full: bool },
     Adopt { from: usize },
     Extend,
     Reset,
@@ -35,8 +36,8 @@ fn call() -> impl Strategy<Value = Call> {
     prop_oneof![
         8 => any::<[bool; 3]>().prop_map(|[joins, fair, brief]| Call::Attempt(QueueMode { joins, fair, brief })),
         1 => any::<bool>().prop_map(|fair| Call::AttemptAll { fair }),
-        2 => (any::<[bool; 2]>(), prop::option::of(0..USERS)).prop_map(|([withdraws, yields], next)| Call::Release { withdraws, next, yields }),
-        2 => (0..USERS, any::<bool>()).prop_map(|(next, yields)| Call::HandOff { next, yields }),
+        4 => (any::<[bool; 3]>(), prop::option::weighted(0.75, 0..USERS))
+            .prop_map(|([withdraws, yields, in_full], next)| Call::Release { withdraws, next, yields, in_full }),
         1 => (0..USERS).prop_map(|from| Call::Adopt { from }),
         5 => prop::sample::select(&[Call::Extend, Call::Reset, Call::Renew, Call::Confirm, Call::Break][..]),
     ]
@@ -77,7 +78,7 @@ impl Subject {
     async fn answer(&mut self, requests: &[AcquireRequest], user: usize, call: Call) -> Option<String> {
         let (store, lock, request) = (Arc::clone(&self.store), self.lock(user), &requests[user]);
         let (token, is_plain) = (&request.token, self.modes[0] == LockMode::Alone);
-        let renewal = [Renewal { lock: lock.clone(), token: token.clone(), lease: request.lease }];
+        let renewal = |may_shorten| [Renewal { lock: lock.clone(), token: token.clone(), lease: request.lease, may_shorten }];
         let lease = |status| {
             if let LeaseStatus::Left(left) = status { format!("{:?}", rounded(Some(left))) } else { format!("{status:?}") }
         };
@@ -97,18 +98,11 @@ impl Subject {
                     AttemptAll::Busy { first, lease_left } => format!("busy {first} {:?}", rounded(lease_left)),
                 }
             }
-            Call::Release { withdraws, next, yields } => {
+            Call::Release { withdraws, next, yields, in_full } => {
                 let next = next.filter(|next| *next != user).map(|next| &requests[next]);
-                match store.release(&lock, Release { token, withdraws: withdraws.then_some(request), next, yields }).await.ok()? {
-                    ReleaseOutcome::Passed { fence } => format!("passed {}", self.rank(fence)),
-                    outcome => format!("{outcome:?}"),
-                }
-            }
-            Call::HandOff { next, yields } => {
-                let next = (next != user).then(|| &requests[next]);
-                match store.hand_off(&lock, Release { next, yields, ..Release::of(token) }).await.ok()? {
-                    HandoffOutcome::InFull { fence } => format!("in full {}", self.rank(fence)),
-                    HandoffOutcome::Released(ReleaseOutcome::Passed { fence }) => format!("passed {}", self.rank(fence)),
+                let release = Release { token, withdraws: withdraws.then_some(request), next, yields, in_full };
+                match store.release(&lock, release).await.ok()? {
+                    ReleaseOutcome::Passed { fence, in_full } => format!("passed {} {in_full}", self.rank(fence)),
                     outcome => format!("{outcome:?}"),
                 }
             }
@@ -117,9 +111,11 @@ impl Subject {
                 format!("{:?}", adopted.map(|it| (self.rank(it.fence), rounded(it.lease_left))))
             }
             Call::Extend => lease(store.extend(&lock, token, hours(5)).await.ok()?),
-            Call::Reset => lease(store.renew(&renewal).await.pop()?.ok()?),
-            Call::Renew => lease(store.renew_at_least(&renewal).await.pop()?.ok()?),
-            Call::Confirm => format!("{:?}", store.confirm(&renewal[0]).await.ok()?.map(|fence| self.rank(fence))),
+            Call::Reset => lease(store.renew(&renewal(true)).await.pop()?.ok()?),
+            Call::Renew => lease(store.renew(&renewal(false)).await.pop()?.ok()?),
+            Call::Confirm => {
+                format!("{:?}", store.confirm(&lock, token, request.lease).await.ok()?.map(|fence| self.rank(fence)))
+            }
             Call::Break => match store.break_lock(&lock, self.fingerprints.get(&user.to_string())?).await.ok()? {
                 BreakOutcome::Yes { handed_on, .. } => format!("broken {handed_on}"),
                 outcome => format!("{outcome:?}"),
@@ -129,7 +125,7 @@ impl Subject {
 
     /// The holders with their fences and leases, and the number of waiters.
     async fn state(&mut self) -> Option<String> {
-        let mut seen = self.store.sight(&self.lock(0)).await.unwrap()?;
+        let mut seen = self.store.lock_info(&self.lock(0)).await.unwrap()?;
         seen.holders.sort_by_key(|holder| holder.fence);
         self.fingerprints
             .extend(seen.holders.iter().map(|it| (it.label.as_ref().unwrap().as_str().to_owned(), it.fingerprint.clone())));

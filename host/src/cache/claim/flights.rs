@@ -19,7 +19,7 @@ use crate::cache::faults::is_outage;
 use crate::clock::after;
 use crate::envelope::{CLAIMABLE_HEADER, EntryHeader, PayloadKind};
 use crate::error::Error;
-use crate::store::{Watch, WatchEvent};
+use crate::store::{Notification, Watch};
 use crate::util::backoff::{back_off, jittered, random};
 
 /// The longest pause between two polls, in case no notification comes: a plain set sends none.
@@ -189,7 +189,7 @@ impl Poller<'_> {
             biased;
             event = self.next_event() => {
                 // The release of the claim follows, unless a write has replaced it.
-                if event == WatchEvent::SteppedBack {
+                if event == Notification::SteppedBack {
                     _ = timeout(RELEASE_TIME, self.next_event()).await;
                 }
             }
@@ -213,16 +213,16 @@ impl Poller<'_> {
         self.subscription.is_some()
     }
 
-    async fn next_event(&mut self) -> WatchEvent {
+    async fn next_event(&mut self) -> Notification {
         let Some(watch) = &mut self.subscription else { return std::future::pending().await };
-        let event = watch.next_event().await;
+        let event = watch.next().await;
         if watch.is_over() {
             // The runtime of the subscription has ended, but this one goes on.
             self.subscription = None;
         }
         self.place.change(|record| {
             record.flight.is_unprompted = false;
-            if event == WatchEvent::SteppedBack { record.rotation.heard_step_back() } else { record.rotation.claim_ended() }
+            if event == Notification::SteppedBack { record.rotation.heard_step_back() } else { record.rotation.claim_ended() }
         });
         event
     }

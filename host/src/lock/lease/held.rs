@@ -24,7 +24,7 @@ use crate::lock::wait_queue::TokenInUse;
 use crate::lock::{Lock, Shared, metrics};
 use crate::names::LockKeys;
 use crate::spans::{self, step_span};
-use crate::store::{LeaseStatus, Renewal, Route, Store, Token};
+use crate::store::{LeaseStatus, LockSelection, Renewal, Route, Store, Token};
 use crate::telemetry::fallback::Fallback;
 use crate::util::schedule::ScheduleEntry;
 
@@ -312,7 +312,8 @@ impl HeldState {
         if !(self.has_queued || self.token.has_stray_request()) || !self.state().lease.is_over(Instant::now()) {
             return Ok(false);
         }
-        Ok(store.sight(&self.lock).await?.is_none_or(|seen| seen.holders.iter().all(|holder| holder.fence != Some(self.fence))))
+        let seen = store.inspect(LockSelection::One(&self.lock)).await?;
+        Ok(seen.iter().flat_map(|seen| &seen.holders).all(|holder| holder.fence != Some(self.fence)))
     }
 
     /// Whether the token in the lock's key shows that nobody else has held the lock until now. After the lease, there can be a gap.
@@ -332,12 +333,12 @@ impl HeldState {
     pub(in crate::lock) async fn reset(
         self: &Arc<Self>,
         store: &dyn Store,
-        renewal: &[Renewal; 1],
+        lease: Option<Millis>,
     ) -> Option<Result<LeaseStatus, Error>> {
         let sent = Instant::now();
         self.state().lease.open_resets += 1;
         self.record_uncertain_renewal(sent);
-        let answer = store.renew(renewal).await.pop()?;
+        let answer = store.renew(&[Renewal { may_shorten: true, ..self.renewal_request(lease) }]).await.pop()?;
         if !answer.as_ref().is_err_and(Error::may_have_happened) {
             // Answers to requests that were under way meanwhile may be from before the reset.
             self.record_uncertain_renewal(sent);
@@ -387,7 +388,7 @@ impl HeldState {
 
     /// A request that renews the lock's lease.
     pub(in crate::lock) fn renewal_request(&self, lease: Option<Millis>) -> Renewal {
-        Renewal { lock: LockKeys::clone(&self.lock), token: self.token.clone(), lease }
+        Renewal { lock: LockKeys::clone(&self.lock), token: self.token.clone(), lease, may_shorten: false }
     }
 
     /// Records that the watchdog's renewal of `sent` failed, or that its outcome is not known.
@@ -540,7 +541,7 @@ impl HeldState {
     fn set_lost(&self, state: &mut State, why: LossReason) {
         state.lost = Some(why);
         state.has_restarted =
-            why == LossReason::Gone && self.shared.queues.store().has_restarted_since(self.lock.key(), self.acquired_at);
+            why == LossReason::Gone && self.shared.queues.store().locate(self.lock.key()).restarted_at > Some(self.acquired_at);
     }
 
     fn mark_lost(&self, state: &mut State, why: LossReason) {

@@ -146,7 +146,7 @@ async fn run(shared: Arc<Shared>) {
 fn by_server(store: &dyn Store, guards: Vec<Arc<HeldState>>) -> impl Iterator<Item = DueRenewals> {
     let mut servers = BTreeMap::<_, Vec<_>>::new();
     for held in guards {
-        servers.entry(store.server_of(held.lock.key())).or_default().push(held);
+        servers.entry(store.locate(held.lock.key()).server).or_default().push(held);
     }
     servers.into_values().map(|guards| DueRenewals { guards, sent: None })
 }
@@ -193,7 +193,7 @@ async fn renew_at(store: &dyn Store, mut due: DueRenewals) {
     due.sent = Some(sent);
     let routes: Vec<_> = due.guards.iter().map(|held| held.route(store)).collect();
     let span = step_span!(DEBUG, "renew", guards = renewals.len());
-    let answers = store.renew_at_least(&renewals).instrument(span.clone()).await;
+    let answers = store.renew(&renewals).instrument(span.clone()).await;
     if let Some(failed) = answers.iter().find(|answer| answer.is_err()) {
         spans::record(&span, failed);
     }

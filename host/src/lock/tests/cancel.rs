@@ -133,9 +133,8 @@ fn waiters_of_an_ended_runtime_block_others_only_briefly() {
     first.block_on(async {
         let waits = |lock: LockHandle| tokio::spawn(async move { lock.acquire().await });
         let _waiters = (waits(fair.clone()), waits(writing.clone()));
-        let waiters_of =
-            async |lock: &LockHandle| store.inner.sight(&lock.opened_for_test().keys).await.unwrap().map(|seen| seen.waiters);
-        while (waiters_of(&fair).await, waiters_of(&writing).await) != (Some(1), Some(1)) {
+        let waiters_of = |lock: &LockHandle| store.inner.lock_info(&lock.opened_for_test().keys).map(|seen| seen.waiters);
+        while (waiters_of(&fair), waiters_of(&writing)) != (Some(1), Some(1)) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     });
@@ -165,14 +164,14 @@ async fn failed_waiter_leaves_no_place_behind() {
         let lock = lock.clone();
         async move { lock.acquire().await }
     });
-    let waiting = async || store.inner.sight(&lock.opened_for_test().keys).await.unwrap().map(|seen| seen.waiters);
-    while waiting().await != Some(1) {
+    let waiting = || store.inner.lock_info(&lock.opened_for_test().keys).map(|seen| seen.waiters);
+    while waiting() != Some(1) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     store.fail(Op::Attempt, Fault::Refused, usize::MAX);
     assert!(matches!(waiter.await.unwrap(), Err(Error::Unavailable(_))));
     locks.wait_idle().await;
-    assert_eq!(waiting().await, Some(0));
+    assert_eq!(waiting(), Some(0));
     guard.release().await.unwrap();
     assert!(!lock.is_locked().await.unwrap(), "it was given to nobody");
 }
@@ -187,18 +186,18 @@ async fn place_is_given_up_after_an_outage_longer_than_the_lease() {
         tokio::spawn(async move { lock.acquire().await })
     };
     let (gives_up, stays) = (waiter(), waiter());
-    let waiting = async || store.inner.sight(&lock.opened_for_test().keys).await.unwrap().map(|seen| seen.waiters);
-    while waiting().await != Some(2) {
+    let waiting = || store.inner.lock_info(&lock.opened_for_test().keys).map(|seen| seen.waiters);
+    while waiting() != Some(2) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     store.fail(Op::Release, Fault::RequestLost, usize::MAX);
     gives_up.abort();
     tokio::time::sleep(60 * SECOND).await;
-    assert_eq!(waiting().await, Some(2), "the other keeps both");
+    assert_eq!(waiting(), Some(2), "the other keeps both");
     locks.wait_idle().now_or_never().expect("nobody waits for longer than a lease");
     store.fail(Op::Release, Fault::RequestLost, 0);
     tokio::time::sleep(3 * SECOND).await;
-    assert_eq!(waiting().await, Some(1));
+    assert_eq!(waiting(), Some(1));
     guard.release().await.unwrap();
     assert!(stays.await.unwrap().is_ok());
 }

@@ -18,9 +18,9 @@ async fn waits(lock: LockHandle) -> JoinHandle<Guard> {
     waiter
 }
 
-async fn lease_left(store: &UnreliableStore) -> Duration {
+fn lease_left(store: &UnreliableStore) -> Duration {
     let keys = LockKeys::new(&crate::Prefix::default(), "lock").unwrap();
-    store.inner.sight(&keys).await.unwrap().unwrap().holders[0].lease_left.unwrap()
+    store.inner.lock_info(&keys).unwrap().holders[0].lease_left.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -32,7 +32,7 @@ async fn local_handoff_is_one_request() {
         let (before, fence) = (store.requests(), holder.fence());
         holder.release().await.unwrap();
         holder = waiter.await.unwrap();
-        assert_eq!((store.requests() - before, lease_left(&store).await), (1, 30 * SECOND));
+        assert_eq!((store.requests() - before, lease_left(&store)), (1, 30 * SECOND));
         assert!(holder.fence() > fence);
     }
     sleep(100 * SECOND).await;
@@ -48,7 +48,7 @@ async fn local_handoff_with_a_late_reply_is_confirmed() {
     store.fail(Op::Release, Fault::Late(SECOND / 2), 1);
     holder.release().await.unwrap();
     let _guard = waiter.await.unwrap();
-    assert_eq!((store.calls(Op::Renew), lease_left(&store).await), (1, 30 * SECOND));
+    assert_eq!((store.calls(Op::Renew), lease_left(&store)), (1, 30 * SECOND));
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,7 +64,7 @@ async fn local_handoff_is_taken_back_from_a_waiter_that_is_not_polled() {
         store.fail(Op::Release, Fault::ReplyLost, reply_is_lost.into());
         let began = Instant::now();
         assert_eq!(holder.release().await.is_err(), reply_is_lost);
-        assert_eq!(lease_left(&store).await, 30 * SECOND);
+        assert_eq!(lease_left(&store), 30 * SECOND);
         let other = other.await.unwrap();
         assert!((3 * SECOND..4 * SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
 
@@ -122,7 +122,7 @@ async fn local_handoff_stays_short_where_a_full_lease_is_not_wanted() {
         let mut forgotten = Box::pin(wanted.acquire());
         assert!((&mut forgotten).now_or_never().is_none());
         holder.release().await.unwrap();
-        assert_eq!(lease_left(&store).await, 3 * SECOND);
+        assert_eq!(lease_left(&store), 3 * SECOND);
         drop(forgotten);
         locks.wait_idle().await;
     }

@@ -153,7 +153,7 @@ async fn multi_lock_acquires_a_broken_one_again_while_waiting() {
     let waiter = tokio::spawn(async move { lock.acquire().await });
     tokio::time::sleep(SECOND).await;
     let taken = LockKeys::new(&Prefix::default(), "a").unwrap();
-    let seen = store.inner.sight(&taken).await.unwrap().unwrap();
+    let seen = store.inner.lock_info(&taken).unwrap();
     let broken = store.inner.break_lock(&taken, &seen.holders[0].fingerprint).await.unwrap();
     assert!(matches!(broken, BreakOutcome::Yes { .. }));
     last.release().await.unwrap();

@@ -22,7 +22,7 @@ use super::wait_reason::WaitReason;
 use crate::error::Error;
 use crate::names::LockKeys;
 use crate::store::home::Home;
-use crate::store::{AcquireRequest, Attempt, HandoffOutcome, QueueMode, Store, Token};
+use crate::store::{AcquireRequest, Attempt, QueueMode, ReleaseOutcome, Store, Token};
 use crate::util::backoff::random;
 use crate::util::supervisor::{Phase, Ticket};
 
@@ -332,11 +332,11 @@ impl Drop for WaiterHandle {
 
 impl Handoff<'_> {
     /// Records the outcome of the release, and wakes the next waiter if it has the lock.
-    pub(super) fn complete(mut self, outcome: Option<HandoffOutcome>) {
+    pub(super) fn complete(mut self, outcome: Option<ReleaseOutcome>) {
         self.finish(outcome);
     }
 
-    fn finish(&mut self, outcome: Option<HandoffOutcome>) {
+    fn finish(&mut self, outcome: Option<ReleaseOutcome>) {
         let Some(offer) = self.offer.take() else { return };
         let woken = self.queues.with(self.lock, |served| {
             let woken = served.queue.on_handoff(&offer, outcome, self.sent, Instant::now());

@@ -21,7 +21,7 @@ use crate::clock::{Millis, after};
 use crate::error::Error;
 use crate::lock::WaitReason;
 use crate::names::LockKeys;
-use crate::store::{AcquireRequest, Attempt, HandoffOutcome, Notification, QueueMode, Release, ReleaseOutcome, Token};
+use crate::store::{AcquireRequest, Attempt, Notification, QueueMode, Release, ReleaseOutcome, Token};
 
 /// A queue of local waiters. `R` is the channel that wakes a waiter.
 #[derive(Debug)]
@@ -259,7 +259,8 @@ impl<R> WaitQueue<R> {
     /// Handles a notification of the store. Returns the waiter to wake.
     pub(super) fn on_notification(&mut self, notification: Notification, now: Instant) -> Option<(R, Wakeup)> {
         let (token, fence) = match notification {
-            Notification::Granted { token, fence } => (token, fence),
+            Notification::Granted { token, fence, .. } => (token, fence),
+            Notification::Called(_) | Notification::SteppedBack => return None,
             Notification::Doubt => {
                 self.timer.poll_now(now);
                 self.attempts.mark_uncertain(now);
@@ -413,7 +414,7 @@ impl<R> WaitQueue<R> {
             self.extend_places(id, since, place_ttl.duration(), now);
         }
         let early = attempt.and_then(|attempt| attempt.granted);
-        (id, early.and_then(|fence| self.on_notification(Notification::Granted { token, fence }, now)))
+        (id, early.and_then(|fence| self.on_notification(Notification::Granted { token, fence, in_full: false }, now)))
     }
 
     /// Records an answer to an attempt outside the queue: others hold the lock.
@@ -479,18 +480,17 @@ impl<R> WaitQueue<R> {
     pub(super) fn on_handoff(
         &mut self,
         offer: &HandoffOffer,
-        outcome: Option<HandoffOutcome>,
+        outcome: Option<ReleaseOutcome>,
         sent: Instant,
         now: Instant,
     ) -> Option<(R, Wakeup)> {
         let at = self.index_of(offer.id);
-        match outcome.map(ReleaseOutcome::from) {
-            Some(ReleaseOutcome::Passed { fence }) => {
+        match outcome {
+            Some(ReleaseOutcome::Passed { fence, in_full }) => {
                 // If no other process waits, none is passed over.
                 self.handoffs = if offer.yields { 0 } else { self.handoffs + 1 };
                 let waiter = self.remove(offer.id, now)?;
                 let (reply, granted) = self.grant(waiter, fence, sent);
-                let in_full = matches!(outcome, Some(HandoffOutcome::InFull { .. }));
                 return Some((reply, if in_full { Wakeup::HandedOff { fence, sent } } else { granted }));
             }
             Some(ReleaseOutcome::Now) if offer.yields => self.handoffs = 0,
@@ -498,7 +498,7 @@ impl<R> WaitQueue<R> {
         }
         let waiter = at.and_then(|at| self.waiters.get_mut(at))?;
         waiter.offered = false;
-        if offer.in_full && outcome == Some(HandoffOutcome::Released(ReleaseOutcome::Now)) {
+        if offer.in_full && outcome == Some(ReleaseOutcome::Now) {
             waiter.full_lease = FullLease::Wanted;
         }
         if offer.yields {
@@ -636,7 +636,7 @@ impl HandoffOffer {
         withdraws: Option<&'a AcquireRequest>,
     ) -> Release<'a> {
         let (next, yields) = (offer.map(|offer| &offer.request), offer.is_some_and(|offer| offer.yields));
-        Release { token, withdraws, next, yields }
+        Release { token, withdraws, next, yields, in_full: offer.is_some_and(|offer| offer.in_full) }
     }
 }
 

@@ -18,7 +18,7 @@ use crate::lock::background::release_unclaimed_grant;
 use crate::lock::metrics;
 use crate::lock::owner::Owner;
 use crate::names::LockKeys;
-use crate::store::{Attempt, Notification, Token, Watch, WatchEvent};
+use crate::store::{Attempt, Notification, Token, Watch};
 use crate::telemetry::fallback::Fallback;
 use crate::util::backoff::random;
 
@@ -135,21 +135,18 @@ fn listen<'a>(queues: &'a WaitQueues, lock: &'a LockKeys) -> BoxFuture<'a, Optio
 async fn next_notification(watch: Option<&mut Watch>) -> Notification {
     let Some(watch) = watch else { return std::future::pending().await };
     loop {
-        match watch.next_event().await {
-            WatchEvent::Notified(notification) => return notification,
-            WatchEvent::SteppedBack => {}
-            WatchEvent::Called(token) => {
-                if let Some(turn) = Turn::of(&token) {
-                    turn.call();
-                }
+        let notification = watch.next().await;
+        match &notification {
+            Notification::Called(token) => {
+                Turn::of(token).inspect(|turn| turn.call());
+                continue;
             }
-            WatchEvent::GrantedInFull { token, fence } => {
-                if let Some(turn) = Turn::of(&token) {
-                    turn.grant_in_full(fence);
-                }
-                return Notification::Granted { token, fence };
+            Notification::Granted { token, fence, in_full: true } => {
+                Turn::of(token).inspect(|turn| turn.grant_in_full(*fence));
             }
+            _ => {}
         }
+        return notification;
     }
 }
 

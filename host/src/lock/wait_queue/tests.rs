@@ -8,7 +8,7 @@ use super::queue::*;
 use crate::clock::Millis;
 use crate::error::Error;
 use crate::names::{LockKeys, LockMode, Prefix};
-use crate::store::{AcquireRequest, Attempt, HandoffOutcome, Notification, ReleaseOutcome, Token};
+use crate::store::{AcquireRequest, Attempt, Notification, ReleaseOutcome, Token};
 
 mod places;
 mod simulation;
@@ -119,13 +119,13 @@ fn local_handoffs_need_no_requests_and_yield_after_sixteen() {
         assert!(matches!(queue.next_action(now, 0), QueueAction::Sleep { .. }));
         let offer = queue.offer().unwrap();
         assert!(!offer.yields && queue.offer().is_none(), "one offer at a time");
-        let passed = Some(HandoffOutcome::InFull { fence: 2 + turn });
+        let passed = Some(ReleaseOutcome::Passed { fence: 2 + turn, in_full: true });
         let (to, woken) = queue.on_handoff(&offer, passed, now, now).unwrap();
         assert!(to == turn && matches!(woken, Wakeup::HandedOff { .. }));
     }
     let offer = queue.offer().unwrap();
     assert!(offer.yields);
-    assert!(queue.on_handoff(&offer, Some(HandoffOutcome::Released(ReleaseOutcome::Now)), now, now).is_none());
+    assert!(queue.on_handoff(&offer, Some(ReleaseOutcome::Now), now, now).is_none());
     assert!(!queue.offer().unwrap().yields, "it was others' turn");
 }
 
@@ -154,14 +154,22 @@ fn early_grant_is_kept_for_its_waiter() {
     let early = arrival(false, 7);
     queue.begin_attempt(early.request.token.clone(), now);
     queue.record_busy(None, 1, now, now);
-    assert!(queue.on_notification(Notification::Granted { token: early.request.token.clone(), fence: 2 }, now).is_none());
+    assert!(
+        queue
+            .on_notification(Notification::Granted { token: early.request.token.clone(), fence: 2, in_full: false }, now)
+            .is_none()
+    );
     assert!(queue.join(arrival(false, 6), now).1.is_none());
     let early_token = early.request.token.clone();
     let (_, woken) = queue.join(early, now);
     assert!(matches!(woken, Some((7, Wakeup::Granted { fence: 2, .. }))), "{woken:?}");
     queue.end_attempt(&early_token);
     let nobody = arrival(false, 8);
-    assert!(queue.on_notification(Notification::Granted { token: nobody.request.token.clone(), fence: 3 }, now).is_none());
+    assert!(
+        queue
+            .on_notification(Notification::Granted { token: nobody.request.token.clone(), fence: 3, in_full: false }, now)
+            .is_none()
+    );
     assert!(queue.join(nobody, now).1.is_none(), "nobody was about to come");
 }
 
@@ -174,7 +182,7 @@ fn grant_counts_from_the_last_request_that_did_not_know_of_it() {
         if let Some((fence, sent)) = before {
             queue.record_busy(None, fence, sent, at);
         }
-        queue.on_notification(Notification::Granted { token: request.token, fence }, at).unwrap().1
+        queue.on_notification(Notification::Granted { token: request.token, fence, in_full: false }, at).unwrap().1
     };
     let later = now + 100 * MS;
     assert!(matches!(turn(Some((7, now)), 8, later), Wakeup::Granted { sent, .. } if sent == now));
@@ -194,7 +202,7 @@ fn early_grants_all_find_their_waiters() {
     for (attempt, fence) in attempts.iter().zip(2..) {
         let token = attempt.request.token.clone();
         queue.record_busy_attempt(&token, None, 1, now, now);
-        assert!(queue.on_notification(Notification::Granted { token, fence }, now).is_none());
+        assert!(queue.on_notification(Notification::Granted { token, fence, in_full: false }, now).is_none());
     }
     for (attempt, fence) in attempts.into_iter().zip(2_u64..) {
         let (token, id) = (attempt.request.token.clone(), attempt.reply);

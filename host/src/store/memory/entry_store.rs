@@ -16,7 +16,7 @@ use crate::names::is_tag;
 use crate::store::browse::{Browse, HEAD, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, Notification, Reply, SwapRequest,
-    TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, Watch, WatchEvent,
+    TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, Watch,
 };
 
 impl EntryStore for MemoryStore {
@@ -114,7 +114,7 @@ impl EntryStore for MemoryStore {
     }
 
     fn announce_step_back<'a>(&'a self, key: &'a str) -> Reply<'a, usize> {
-        Box::pin(async move { Ok(self.watches.send(key, &WatchEvent::SteppedBack)) })
+        Box::pin(async move { Ok(self.watches.send(key, &Notification::SteppedBack)) })
     }
 
     fn left<'a>(&'a self, key: &'a str) -> Reply<'a, (Ttl, Vec<Tag>)> {

@@ -3,14 +3,13 @@
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::fences::wall_micros;
 use super::{BATCH, MemoryStore, open};
 use crate::clock::Millis;
 use crate::error::Error;
 use crate::names::{LockKeys, Prefix};
 use crate::store::{
-    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, HandoffOutcome, LeaseStatus, LockInfo, LockStore,
-    QueueMode, Release, ReleaseOutcome, Renewal, Reply, Store, TimedLockInfo, Token, Watch, already_released, check_adoptable,
+    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, LeaseStatus, LockInfo, LockSelection, LockStore,
+    QueueMode, Release, ReleaseOutcome, Renewal, Reply, Store, Token, Watch, already_released, check_adoptable,
 };
 
 impl LockStore for MemoryStore {
@@ -34,10 +33,6 @@ impl LockStore for MemoryStore {
         })
     }
 
-    fn same_step(&self, _: &LockKeys, _: &LockKeys) -> bool {
-        true
-    }
-
     fn adopt<'a>(&'a self, lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Reply<'a, Option<Adopted>> {
         Box::pin(async move {
             check_adoptable(lock)?;
@@ -57,16 +52,6 @@ impl LockStore for MemoryStore {
         })
     }
 
-    fn hand_off<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, HandoffOutcome> {
-        Box::pin(async move {
-            if !lock.share().is_alone() {
-                return self.release(lock, release).await.map(HandoffOutcome::Released);
-            }
-            let notify = |notification| self.watches.notify(lock.channel(), &notification);
-            Ok(open(&self.locks).hand_off(lock, release, &notify, Instant::now()))
-        })
-    }
-
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
         Box::pin(async move {
             let now = Instant::now();
@@ -79,27 +64,14 @@ impl LockStore for MemoryStore {
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
-        Box::pin(async move {
-            let now = Instant::now();
-            let renew = |Renewal { lock, token, lease }: &Renewal| {
-                if lock.share().is_alone() {
-                    open(&self.locks).renew(lock, token, *lease, now)
-                } else {
-                    open(&self.shared).renew(lock, token, *lease, now)
-                }
-            };
-            renewals.iter().map(|renewal| Ok(renew(renewal))).collect()
-        })
+        let renew = |Renewal { lock, token, lease, may_shorten }: &Renewal| {
+            Ok(self.renew_one(lock, token, *lease, *may_shorten).map_or(LeaseStatus::No, |(status, _)| status))
+        };
+        Box::pin(async move { renewals.iter().map(renew).collect() })
     }
 
-    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
-        Box::pin(async move {
-            renewals.iter().map(|renewal| Ok(self.lengthen(renewal).map_or(LeaseStatus::No, |(status, _)| status))).collect()
-        })
-    }
-
-    fn confirm<'a>(&'a self, grant: &'a Renewal) -> Reply<'a, Option<u64>> {
-        Box::pin(async move { Ok(self.lengthen(grant).map(|(_, fence)| fence).filter(|fence| *fence > 0)) })
+    fn confirm<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, lease: Option<Millis>) -> Reply<'a, Option<u64>> {
+        Box::pin(async move { Ok(self.renew_one(lock, token, lease, false).map(|(_, fence)| fence).filter(|fence| *fence > 0)) })
     }
 
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus> {
@@ -113,31 +85,24 @@ impl LockStore for MemoryStore {
         })
     }
 
-    fn is_locked<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, bool> {
-        Box::pin(async move { Ok(self.count(lock) > 0) })
-    }
-
-    fn holders<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, u64> {
-        Box::pin(async move { Ok(self.count(lock)) })
-    }
-
-    fn sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<LockInfo>> {
+    fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32> {
         Box::pin(async move {
             let now = Instant::now();
-            Ok(if lock.share().is_alone() { open(&self.locks).sight(lock, now) } else { open(&self.shared).sight(lock, now) })
+            Ok(if lock.share().is_alone() {
+                u32::from(open(&self.locks).is_locked(lock, now))
+            } else {
+                u32::try_from(open(&self.shared).holders(lock, now)).unwrap_or(limit).min(limit)
+            })
         })
     }
 
-    fn sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<LockInfo>> {
-        Box::pin(async move { Ok(self.scan_locks(prefix).await) })
-    }
-
-    fn timed_sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<TimedLockInfo>> {
-        Box::pin(async move { Ok(self.sight(lock).await?.map(timed)) })
-    }
-
-    fn timed_sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<TimedLockInfo>> {
-        Box::pin(async move { Ok(self.scan_locks(prefix).await.into_iter().map(timed).collect()) })
+    fn inspect<'a>(&'a self, locks: LockSelection<'a>) -> Reply<'a, Vec<LockInfo>> {
+        Box::pin(async move {
+            Ok(match locks {
+                LockSelection::One(lock) => Vec::from_iter(self.lock_info(lock)),
+                LockSelection::Under(prefix) => self.scan_locks(prefix).await,
+            })
+        })
     }
 
     fn break_lock<'a>(&'a self, lock: &'a LockKeys, seen: &'a Fingerprint) -> Reply<'a, BreakOutcome> {
@@ -152,43 +117,39 @@ impl LockStore for MemoryStore {
         })
     }
 
+    // This store calls no waiters: a confirmation costs it no round trip.
+    fn report_ready<'a>(&'a self, _: &'a LockKeys, _: &'a Token) -> Reply<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn watch<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Watch> {
         Box::pin(async move { Ok(self.watches.watch(lock.channel())) })
     }
 }
 
 impl MemoryStore {
-    /// Renews a lease unless it is longer. Returns it with the fence, if the token holds the lock.
-    fn lengthen(&self, Renewal { lock, token, lease }: &Renewal) -> Option<(LeaseStatus, u64)> {
+    /// Returns the new lease with the fence, if the token holds the lock.
+    fn renew_one(&self, lock: &LockKeys, token: &Token, lease: Option<Millis>, may_shorten: bool) -> Option<(LeaseStatus, u64)> {
         let now = Instant::now();
         if lock.share().is_alone() {
-            open(&self.locks).lengthen(lock, token, *lease, now)
+            open(&self.locks).renew(lock, token, lease, may_shorten, now)
         } else {
-            open(&self.shared).lengthen(lock, token, *lease, now)
+            open(&self.shared).renew(lock, token, lease, may_shorten, now)
         }
     }
 
-    /// How many holders a lock has.
-    fn count(&self, lock: &LockKeys) -> u64 {
+    pub(crate) fn lock_info(&self, lock: &LockKeys) -> Option<LockInfo> {
         let now = Instant::now();
-        if lock.share().is_alone() {
-            u64::from(open(&self.locks).is_locked(lock, now))
-        } else {
-            open(&self.shared).holders(lock, now)
-        }
+        if lock.share().is_alone() { open(&self.locks).inspect(lock, now) } else { open(&self.shared).inspect(lock, now) }
     }
 
     async fn scan_locks(&self, prefix: &Prefix) -> Vec<LockInfo> {
-        let plain = |from: Option<&str>| open(&self.locks).sightings(prefix, from, BATCH, Instant::now());
-        let shared = |from: Option<&str>| open(&self.shared).sightings(prefix, from, BATCH, Instant::now());
+        let plain = |from: Option<&str>| open(&self.locks).inspect_batch(prefix, from, BATCH, Instant::now());
+        let shared = |from: Option<&str>| open(&self.shared).inspect_batch(prefix, from, BATCH, Instant::now());
         let mut locks = all_batches(plain).await;
         locks.extend(all_batches(shared).await);
         locks
     }
-}
-
-fn timed(info: LockInfo) -> TimedLockInfo {
-    TimedLockInfo::new(info, Some(wall_micros()))
 }
 
 /// Collects the locks of all batches. Each batch begins after the last key of the previous one.

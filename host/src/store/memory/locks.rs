@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use tokio::time::Instant;
 
 use super::expiring::{Expiring, Slot};
-use super::fences::Fences;
+use super::fences::{Fences, wall_micros};
 use crate::clock::{Millis, after};
 use crate::names::{LockKeys, Prefix};
 use crate::store::{
-    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, HandoffOutcome, HolderInfo, LeaseStatus, LockInfo,
-    Notification, QueueMode, Release, ReleaseOutcome, Token,
+    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, HolderInfo, LeaseStatus, LockInfo, Notification,
+    QueueMode, Release, ReleaseOutcome, Token,
 };
 
 /// All plain locks.
@@ -136,7 +136,7 @@ impl LockTable {
     }
 
     pub(super) fn release(&mut self, lock: &LockKeys, release: Release<'_>, notify: Notify<'_>, now: Instant) -> ReleaseOutcome {
-        let Release { token, withdraws, next, yields } = release;
+        let Release { token, withdraws, next, yields, in_full } = release;
         if let Some(request) = withdraws {
             self.leave(lock, request, now);
         }
@@ -144,7 +144,7 @@ impl LockTable {
         if !held && self.fences.released(lock, token, now) == Some(true) {
             let passed = next.is_some_and(|next| self.held_by(lock, &next.token, now).is_some());
             let last = self.fences.last(lock, now);
-            return if passed { ReleaseOutcome::Passed { fence: last } } else { ReleaseOutcome::Before };
+            return if passed { ReleaseOutcome::Passed { fence: last, in_full: false } } else { ReleaseOutcome::Before };
         }
         self.fences.note_release(lock, token, held, now);
         if !held {
@@ -158,26 +158,16 @@ impl LockTable {
             }
             if !yields || self.first(lock, now) == Some(next) {
                 self.leave(lock, next, now);
-                return ReleaseOutcome::Passed { fence: self.grant(lock, next, now) };
+                let fence = self.grant(lock, next, now);
+                let full_lease = next.lease.filter(|_| in_full && self.fences.released(lock, &next.token, now).is_none());
+                if full_lease.is_some() {
+                    self.renew(lock, &next.token, full_lease, true, now);
+                }
+                return ReleaseOutcome::Passed { fence, in_full: full_lease.is_some() };
             }
         }
         self.grant_next(lock, notify, now);
         ReleaseOutcome::Now
-    }
-
-    pub(super) fn hand_off(&mut self, lock: &LockKeys, release: Release<'_>, notify: Notify<'_>, now: Instant) -> HandoffOutcome {
-        let is_first_time = self.held_by(lock, release.token, now).is_some();
-        let outcome = self.release(lock, release, notify, now);
-        if let (ReleaseOutcome::Passed { fence }, Some(AcquireRequest { token, lease: Some(lease), .. })) =
-            (outcome, release.next)
-            && is_first_time
-            && self.fences.released(lock, token, now).is_none()
-        {
-            self.held.insert(lock.key(), token.clone(), Some(after(now, lease.duration())), now);
-            self.keep_fence(lock, now);
-            return HandoffOutcome::InFull { fence };
-        }
-        HandoffOutcome::Released(outcome)
     }
 
     fn first(&self, lock: &LockKeys, now: Instant) -> Option<&AcquireRequest> {
@@ -207,7 +197,7 @@ impl LockTable {
     fn grant_next(&mut self, lock: &LockKeys, notify: Notify<'_>, now: Instant) {
         let Some(first) = self.first(lock, now).cloned() else { return };
         let fence = self.grant(lock, &first, now);
-        if notify(Notification::Granted { token: first.token.clone(), fence }) {
+        if notify(Notification::Granted { token: first.token.clone(), fence, in_full: false }) {
             self.leave(lock, &first, now);
         } else {
             self.held.remove(lock.key(), now);
@@ -229,23 +219,17 @@ impl LockTable {
         status
     }
 
-    pub(super) fn renew(&mut self, lock: &LockKeys, token: &Token, lease: Option<Millis>, now: Instant) -> LeaseStatus {
-        let Some(slot) = self.held_by(lock, token, now) else { return LeaseStatus::No };
-        slot.ends = lease.map(|lease| after(now, lease.duration()));
-        let status = holding(slot, now);
-        self.keep_fence(lock, now);
-        status
-    }
-
-    pub(super) fn lengthen(
+    pub(super) fn renew(
         &mut self,
         lock: &LockKeys,
         token: &Token,
         lease: Option<Millis>,
+        may_shorten: bool,
         now: Instant,
     ) -> Option<(LeaseStatus, u64)> {
         let slot = self.held_by(lock, token, now)?;
-        slot.ends = later(slot.ends, lease.map(|lease| after(now, lease.duration())));
+        let ends = lease.map(|lease| after(now, lease.duration()));
+        slot.ends = if may_shorten { ends } else { later(slot.ends, ends) };
         let status = holding(slot, now);
         self.keep_fence(lock, now);
         Some((status, self.fences.last(lock, now)))
@@ -264,17 +248,17 @@ impl LockTable {
         self.held.get(lock.key(), now).is_some()
     }
 
-    pub(super) fn sight(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {
+    pub(super) fn inspect(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {
         let slot = self.held.get(lock.key(), now)?;
         let fence = Some(self.fences.last(lock, now)).filter(|last| *last > 0);
         let waiters = self.queues.get(lock.key(), now).map_or(0, |queue| queue.value.len() as u64);
         let holder = HolderInfo::new(&slot.value, lock.share(), fence, slot.left(now));
-        Some(LockInfo { lock: lock.clone(), holders: vec![holder], count: 1, fence, waiters })
+        Some(LockInfo { lock: lock.clone(), holders: vec![holder], count: 1, fence, waiters, read_at: Some(wall_micros()) })
     }
 
     /// Reads up to `most` keys of held locks under `prefix`, beginning after the key `from`. Returns the keys and what is known of their
     /// locks.
-    pub(super) fn sightings(
+    pub(super) fn inspect_batch(
         &self,
         prefix: &Prefix,
         from: Option<&str>,
@@ -283,7 +267,7 @@ impl LockTable {
     ) -> (Vec<String>, Vec<LockInfo>) {
         let keys = self.held.keys(prefix.as_str(), from, most);
         let locks = keys.iter().filter_map(|key| LockKeys::of_key(prefix, key));
-        let seen = locks.filter_map(|lock| self.sight(&lock, now)).collect();
+        let seen = locks.filter_map(|lock| self.inspect(&lock, now)).collect();
         (keys, seen)
     }
 

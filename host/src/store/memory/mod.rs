@@ -3,8 +3,10 @@
 //! Nothing runs in the background: expired data is skipped, and every write deletes a few expired neighbours, so they do not pile up. Times
 //! run on tokio's clock, so tests can pause it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
@@ -12,7 +14,7 @@ use self::entries::Entries;
 use self::locks::LockTable;
 use self::shared::SharedTable;
 use self::watches::Watches;
-use super::{Reply, Store};
+use super::{EvictionRisk, KeyLocation, Replicas, Reply, Store};
 #[cfg(test)]
 use crate::names::LockKeys;
 
@@ -60,10 +62,34 @@ impl Store for MemoryStore {
         Box::pin(async { Ok(()) })
     }
 
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        None
+    }
+
     fn renewal_runtime(&self, holder: &Handle) -> Handle {
         // Leases run on the caller's clock. A runtime with one thread may have paused it, as tests do.
         let has_real_time = holder.runtime_flavor() == RuntimeFlavor::MultiThread;
         has_real_time.then(super::renewal_thread::runtime).flatten().unwrap_or(holder).clone()
+    }
+
+    fn renewal_store<'a>(&'a self, _: &'a str, _: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
+        Box::pin(async { None })
+    }
+
+    fn untouching_store(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
+
+    fn eviction_policy(&self, _: EvictionRisk) -> Reply<'_, Option<String>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn response_timeout(&self) -> Option<Duration> {
+        None
+    }
+
+    fn locate(&self, _: &str) -> KeyLocation {
+        KeyLocation::default()
     }
 
     fn now(&self) -> u64 {

@@ -6,7 +6,7 @@ use std::mem::discriminant;
 use tokio::time::Instant;
 
 use super::expiring::Expiring;
-use super::fences::Fences;
+use super::fences::{Fences, wall_micros};
 use super::locks::{Notify, later};
 use crate::clock::{Millis, after};
 use crate::names::{LockKeys, LockMode, Prefix};
@@ -82,7 +82,7 @@ impl SharedLock {
         let mut unheard = VecDeque::new();
         while let Some((mode, request)) = self.queue.pop_front_if(|(mode, _)| mode.fits(self.holders.iter().map(|h| h.mode))) {
             let fence = fences.next(lock, now);
-            if notify(Notification::Granted { token: request.token.clone(), fence }) {
+            if notify(Notification::Granted { token: request.token.clone(), fence, in_full: false }) {
                 let ends = Some(after(now, request.granted().duration()));
                 self.holders.push(Holder { mode, token: request.token, fence, ends });
             } else {
@@ -182,20 +182,18 @@ impl SharedTable {
         self.held(lock, token, now, |holder| holder.ends = holder.ends.map(|end| after(end, by.duration())))
     }
 
-    pub(super) fn renew(&mut self, lock: &LockKeys, token: &Token, lease: Option<Millis>, now: Instant) -> LeaseStatus {
-        self.held(lock, token, now, |holder| holder.ends = lease.map(|lease| after(now, lease.duration())))
-    }
-
-    pub(super) fn lengthen(
+    pub(super) fn renew(
         &mut self,
         lock: &LockKeys,
         token: &Token,
         lease: Option<Millis>,
+        may_shorten: bool,
         now: Instant,
     ) -> Option<(LeaseStatus, u64)> {
         self.with(lock, now, |state, _| {
             let holder = state.holder(lock.share(), token)?;
-            holder.ends = later(holder.ends, lease.map(|lease| after(now, lease.duration())));
+            let ends = lease.map(|lease| after(now, lease.duration()));
+            holder.ends = if may_shorten { ends } else { later(holder.ends, ends) };
             Some((holder.holding(now), holder.fence))
         })
     }
@@ -209,7 +207,7 @@ impl SharedTable {
         state.value.holders.iter().filter(|holder| holder.lives(now)).count() as u64
     }
 
-    pub(super) fn sight(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {
+    pub(super) fn inspect(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {
         let state = &self.locks.get(lock.key(), now)?.value;
         let mut holders: Vec<_> = state.holders.iter().filter(|holder| holder.lives(now)).collect();
         let count = holders.len() as u64;
@@ -220,12 +218,19 @@ impl SharedTable {
         };
         let holders: Vec<_> = holders.iter().take(MAX_HOLDERS).map(seen).collect();
         let fence = Some(self.fences.last(lock, now)).filter(|last| *last > 0);
-        (count > 0).then(|| LockInfo { lock: lock.clone(), holders, count, fence, waiters: state.waiters(now) })
+        (count > 0).then(|| LockInfo {
+            lock: lock.clone(),
+            holders,
+            count,
+            fence,
+            waiters: state.waiters(now),
+            read_at: Some(wall_micros()),
+        })
     }
 
     /// Reads up to `most` keys of such locks, beginning after the key `from`. Returns the keys, and what is known of the locks under
     /// `prefix` among them.
-    pub(super) fn sightings(
+    pub(super) fn inspect_batch(
         &self,
         prefix: &Prefix,
         from: Option<&str>,
@@ -234,7 +239,7 @@ impl SharedTable {
     ) -> (Vec<String>, Vec<LockInfo>) {
         let keys = self.locks.keys("", from, most);
         let locks = keys.iter().filter_map(|key| LockKeys::from_discovery_key(prefix, key));
-        let seen = locks.filter_map(|lock| self.sight(&lock, now)).collect();
+        let seen = locks.filter_map(|lock| self.inspect(&lock, now)).collect();
         (keys, seen)
     }
 

@@ -6,28 +6,28 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 
 use super::open;
-use crate::store::{Notification, Watch, WatchEvent};
+use crate::store::{Notification, Watch};
 
 /// The channels of all watches, by the name of what they watch.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Watches(Arc<Mutex<HashMap<String, Vec<mpsc::UnboundedSender<WatchEvent>>>>>);
+pub(super) struct Watches(Arc<Mutex<HashMap<String, Vec<mpsc::UnboundedSender<Notification>>>>>);
 
 impl Watches {
     /// Starts a watch.
     pub(super) fn watch(&self, channel: &str) -> Watch {
         let (sender, notifications) = mpsc::unbounded_channel();
         open(&self.0).entry(channel.to_owned()).or_default().push(sender.clone());
-        Watch::of_events(notifications, Box::new(Subscription { all: self.clone(), channel: channel.to_owned(), sender }))
+        Watch::new(notifications, Box::new(Subscription { all: self.clone(), channel: channel.to_owned(), sender }))
     }
 
     /// Notifies all watches. False if there are none.
     pub(super) fn notify(&self, channel: &str, notification: &Notification) -> bool {
-        self.send(channel, &WatchEvent::Notified(notification.clone())) > 0
+        self.send(channel, notification) > 0
     }
 
-    /// Sends an event to all watches, and returns their number.
-    pub(super) fn send(&self, channel: &str, event: &WatchEvent) -> usize {
-        open(&self.0).get(channel).into_iter().flatten().filter(|listener| listener.send(event.clone()).is_ok()).count()
+    /// Notifies all watches, and returns their number.
+    pub(super) fn send(&self, channel: &str, notification: &Notification) -> usize {
+        open(&self.0).get(channel).into_iter().flatten().filter(|listener| listener.send(notification.clone()).is_ok()).count()
     }
 }
 
@@ -36,7 +36,7 @@ impl Watches {
 struct Subscription {
     all: Watches,
     channel: String,
-    sender: mpsc::UnboundedSender<WatchEvent>,
+    sender: mpsc::UnboundedSender<Notification>,
 }
 
 impl Drop for Subscription {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 use crate::names::LockKeys;
 use crate::store::address::{RedisAddress, Topology as Kind};
-use crate::store::{Replicas, Reply, Store, StoreBuilder, StoreOptions, Token, renewal_thread};
+use crate::store::{EvictionRisk, KeyLocation, Replicas, Reply, Store, StoreBuilder, StoreOptions, Token, renewal_thread};
 use crate::telemetry::fallback::Fallback;
 
 mod clock;
@@ -44,10 +44,10 @@ use locks::batching::Batching;
 use no_touch::TouchWarning;
 use scripts::request::{self, Request, Waiter};
 use subscribe::Subscriptions;
-use topology::Topology;
 use topology::cluster::Cluster;
 use topology::primary::Primary;
 use topology::replicas::RedisReplicas;
+use topology::{Topology, slots};
 
 /// A store on one or more Redis servers, version 6.0.5 or later.
 #[derive(Debug)]
@@ -123,7 +123,7 @@ impl RedisStore {
     /// A store that connects when it is used.
     fn unconnected(executor: Executor, address: &RedisAddress) -> Result<Self, Error> {
         let (shown, topology, timeout) = (address.to_string(), executor.topology(), executor.timeout());
-        // The sign tells scripts that this client understands `call_next`.
+        // The scripts of 0.1.4, which can share the store, call a waiter only if its client ends with this sign.
         let client = format!("{}+", Token::random()?.as_str());
         let for_locks = if topology.path() == Path::Shared { topology.over(Path::Locks) } else { topology.clone() };
         let replicas = RedisReplicas::new(shown.clone(), for_locks, timeout);
@@ -263,10 +263,16 @@ impl Store for RedisStore {
         self.untouching.clone().map(|store| store as Arc<dyn Store>)
     }
 
-    fn eviction_by_scans(&self) -> Reply<'_, Option<String>> {
+    fn eviction_policy(&self, risk: EvictionRisk) -> Reply<'_, Option<String>> {
         async move {
-            let Self { executor, touch_warning: Some(warning), .. } = self.untouching() else { return Ok(None) };
-            warning.policy(executor).await.map_err(|fault| self.error(fault, ""))
+            let policy = match (risk, self.untouching()) {
+                (EvictionRisk::HeldLocks, _) => locks::eviction::policy(self.executor.topology(), self.executor.timeout()).await,
+                (EvictionRisk::ScansCountAsUse, Self { executor, touch_warning: Some(warning), .. }) => {
+                    warning.policy(executor).await
+                }
+                (EvictionRisk::ScansCountAsUse, _) => Ok(None),
+            };
+            policy.map_err(|fault| self.error(fault, ""))
         }
         .boxed()
     }
@@ -275,12 +281,10 @@ impl Store for RedisStore {
         Some(self.executor.timeout())
     }
 
-    fn server_of(&self, key: &str) -> usize {
-        Arc::as_ptr(&self.executor.topology().owner(key)).addr()
-    }
-
-    fn has_restarted_since(&self, key: &str, time: Instant) -> bool {
-        self.executor.topology().owner(key).has_restarted_since(time)
+    fn locate(&self, key: &str) -> KeyLocation {
+        let (topology, server) = (self.executor.topology(), self.executor.topology().owner(key));
+        let slot = if matches!(topology, Topology::One(_)) { 0 } else { slots::slot(key) };
+        KeyLocation { server: Arc::as_ptr(&server).addr(), slot, restarted_at: server.restarted_at() }
     }
 
     fn now(&self) -> u64 {

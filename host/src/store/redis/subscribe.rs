@@ -22,7 +22,7 @@ use super::locks::messages;
 use super::scripts::request::Request;
 use super::server::Server;
 use super::topology::{RetryAction, Topology};
-use crate::store::{Notification, Watch, WatchEvent};
+use crate::store::{Notification, Watch};
 use crate::telemetry::fallback::Fallback;
 use crate::util::migrating_task::{self, MigratingTask};
 
@@ -36,9 +36,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(25), Duration::from_
 /// How many redirections in a row are followed.
 const REDIRECTIONS: usize = 4;
 
-const DOUBT: WatchEvent = WatchEvent::Notified(Notification::Doubt);
-
-/// The message for [`WatchEvent::SteppedBack`]. Releases that do not know it read the entry again.
+/// The message for [`Notification::SteppedBack`]. Releases that do not know it read the entry again.
 const STEP_BACK: &str = "step-back";
 
 /// The subscriptions of a store. Cheap to clone.
@@ -65,7 +63,7 @@ struct Topic {
     retry_now: Notify,
 }
 
-type Listener = mpsc::UnboundedSender<WatchEvent>;
+type Listener = mpsc::UnboundedSender<Notification>;
 
 #[derive(Clone)]
 enum State {
@@ -104,7 +102,7 @@ impl Subscriptions {
             Err(RequestError::Unreachable("the subscription ended".into()))
         };
         timeout(self.0.timeout, confirmed).await.unwrap_or(Err(RequestError::TimedOut(self.0.timeout)))?;
-        Ok(Watch::of_events(notifications, Box::new(watching)))
+        Ok(Watch::new(notifications, Box::new(watching)))
     }
 
     /// See [`EntryStore::announce_step_back`](crate::store::EntryStore::announce_step_back).
@@ -116,7 +114,7 @@ impl Subscriptions {
         Ok(own_watches.map_or(subscribers, |watches| subscribers.saturating_sub(1).saturating_add(watches)))
     }
 
-    fn topic(&self, channel: &str) -> (Arc<Topic>, mpsc::UnboundedReceiver<WatchEvent>) {
+    fn topic(&self, channel: &str) -> (Arc<Topic>, mpsc::UnboundedReceiver<Notification>) {
         let runtime = self.0.topology.home().runtime();
         let mut starts = false;
         let (topic, notifications) = {
@@ -227,7 +225,7 @@ impl Topic {
         Self { channel: channel.to_owned(), watches, state, listeners, was_subscribed, retry_now }
     }
 
-    fn listen(&self) -> mpsc::UnboundedReceiver<WatchEvent> {
+    fn listen(&self) -> mpsc::UnboundedReceiver<Notification> {
         let (notifications, heard) = mpsc::unbounded_channel();
         let mut listeners = self.listeners();
         // A channel can be watched for weeks without a message.
@@ -248,7 +246,7 @@ impl Topic {
     }
 
     /// Notifies all watchers, and drops those that have gone.
-    fn notify(&self, event: &WatchEvent) {
+    fn notify(&self, event: &Notification) {
         self.listeners().retain(|listener| listener.send(event.clone()).is_ok());
     }
 
@@ -327,7 +325,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
                 topic.state.send_replace(State::Subscribed);
                 if topic.was_subscribed.swap(true, Ordering::AcqRel) {
                     // A grant in the meantime was missed.
-                    topic.notify(&DOUBT);
+                    topic.notify(&Notification::Doubt);
                 }
                 tokio::select! {
                     () = subscription.live.closed() => topic.count_loss(),
@@ -369,10 +367,10 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
     let Some(topic) = topic else { return };
     let is_step_back = matches!(push.data.get(1), Some(Value::BulkString(message)) if message == STEP_BACK.as_bytes());
     match push.kind {
-        PushKind::Message | PushKind::SMessage if is_step_back => topic.notify(&WatchEvent::SteppedBack),
+        PushKind::Message | PushKind::SMessage if is_step_back => topic.notify(&Notification::SteppedBack),
         PushKind::Message | PushKind::SMessage => {
             // A message that cannot be parsed may have been a grant.
-            let (event, next) = messages::parse(push.data.get(1)).unwrap_or((DOUBT, None));
+            let (event, next) = messages::parse(push.data.get(1)).unwrap_or((Notification::Doubt, None));
             if let Some(next) = next {
                 next.call(channel, &subscriptions.executor);
             }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::ops::RangeInclusive;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -49,13 +50,29 @@ impl Replicas for Fleet {
         Route(self.route.load(Ordering::Relaxed))
     }
 
-    fn survey<'a>(&'a self, _: &'a LockKeys, _: &'a Token, _: Option<Instant>, route: Route) -> Box<dyn ReplicaPoll + 'a> {
+    fn start_poll<'a>(&'a self, _: &'a LockKeys, _: &'a Token, _: Option<Instant>, route: Route) -> Box<dyn ReplicaPoll + 'a> {
         self.surveys.fetch_add(1, Ordering::Relaxed);
         Box::new(FleetPoll { fleet: self, route, due: None })
     }
 }
 
 impl ReplicaPoll for FleetPoll<'_> {
+    fn token_is_new(&mut self) {}
+
+    fn ask_ahead(&mut self) {}
+
+    fn only_waits(&self, _: Instant) -> bool {
+        false
+    }
+
+    fn prepared_at(&self) -> Option<Instant> {
+        None
+    }
+
+    fn lease_seen(&self, _: usize) -> Option<RangeInclusive<Instant>> {
+        None
+    }
+
     fn ask(&mut self, _: bool) {
         self.due.get_or_insert(Instant::now() + Duration::from_millis(1));
     }

@@ -6,7 +6,7 @@ use bellwether::names::{LockKeys, Prefix};
 use bellwether::store::Notification;
 
 use super::*;
-use crate::attempts::Attempts;
+use crate::attempts::{Attempts, next_but_calls};
 
 fn url(address: &Proxy) -> String {
     format!("redis://127.0.0.1:{}", address.port())
@@ -37,7 +37,7 @@ async fn renewals_and_subscriptions_move_with_the_requests() {
     let Found::<u8>::Vacant(vacancy) = cache.lookup("key", SECOND).await.unwrap() else { panic!("it has a value") };
     guard.while_held(sleep(4 * SECOND)).await.unwrap();
     assert!(guard.held().await.unwrap() && vacancy.fill(&1, None).await.unwrap());
-    assert_eq!(timeout(FOLLOWS_WITHIN, watch.next()).await.unwrap(), Notification::Doubt);
+    assert_eq!(timeout(FOLLOWS_WITHIN, next_but_calls(&mut watch)).await.unwrap(), Notification::Doubt);
     assert_eq!(new.command::<Vec<String>>(&["PUBSUB", "CHANNELS", "*watched*"]).unwrap().len(), 1);
 }
 
@@ -76,7 +76,7 @@ async fn grant_does_not_reach_a_waiter_that_listens_at_a_replica() {
     there.lock("job").adopt(&holder).await.unwrap().release().await.unwrap();
     assert!(!new.command::<bool>(&["EXISTS", "job"]).unwrap(), "the new primary has withdrawn the grant");
     new.command::<()>(&["PUBLISH", &channel, "the last message"]).unwrap();
-    assert_eq!(timeout(FOLLOWS_WITHIN, watch.next()).await.unwrap(), Notification::Doubt);
+    assert_eq!(timeout(FOLLOWS_WITHIN, next_but_calls(&mut watch)).await.unwrap(), Notification::Doubt);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

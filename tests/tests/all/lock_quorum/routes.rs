@@ -7,7 +7,7 @@ use super::*;
 
 /// Asks the replicas about the token of a request, until they have the lock or the route is outdated.
 async fn survey(store: &dyn Store, lock: &LockKeys, token: &Token, route: Route) -> ReplicaAcks {
-    let mut survey = store.replicas().unwrap().survey(lock, token, None, route);
+    let mut survey = store.replicas().unwrap().start_poll(lock, token, None, route);
     let begun = Instant::now();
     while begun.elapsed() < PATIENCE {
         survey.ask(false);
@@ -35,7 +35,7 @@ async fn request_through_an_earlier_connection_is_not_confirmed() {
     until("the connection to end", || Ok((route() != before).then_some(()))).unwrap();
     // The connection is closed, and the next request opens another one.
     let next = route();
-    assert!(store.is_locked(&lock).await.unwrap());
+    assert!(store.count_holders(&lock, 1).await == Ok(1));
     assert_eq!(route(), next);
     assert_eq!(
         survey(&*store, &lock, &token, before).await,

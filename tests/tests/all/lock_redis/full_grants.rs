@@ -121,31 +121,23 @@ async fn waiter_that_was_ready_a_while_ago_gets_only_a_short_grant() {
     assert!(waiter.await.unwrap().remaining().await.unwrap().unwrap() > LEASE / 2);
 }
 
-/// Processes of earlier releases take an unknown message for a lost grant, and ask again for all their places.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiter_of_an_earlier_release_is_not_called() {
+#[tokio::test]
+async fn release_after_a_short_hold_calls_the_second_waiter() {
     let server = Server::start().unwrap();
     let lock = lock(&locks(&server).await, LEASE, true);
     let mut connection = server.connection().unwrap();
     let mut messages = connection.as_pubsub();
-    messages.subscribe(&["first", "second", "second+"].map(|client| format!("{{lock}}:bellwether:grant:{client}"))).unwrap();
-    let mut first_message = async |second: &str| {
+    messages.subscribe(&["first", "second"].map(|client| format!("{READY}{client}"))).unwrap();
+    // On a busy machine, a hold can be long.
+    for _ in 0..1_000 {
         server.command::<()>(&["FLUSHALL"]).unwrap();
-        for (rank, client) in [("1", "first"), ("2", second)] {
+        for (rank, client) in [("1", "first"), ("2", "second")] {
             let place = format!("token-of-the-{client} 600000 3000 {client} -");
             server.command::<u64>(&["ZADD", "{lock}:bellwether:queue", rank, &place]).unwrap();
             server.command::<u64>(&["ZADD", "{lock}:bellwether:alive", "8000000000000", client]).unwrap();
         }
         lock.try_acquire().await.unwrap().unwrap().release().await.unwrap();
-        messages.get_message().unwrap().get_payload::<String>().unwrap()
-    };
-    for _ in 0..20 {
-        let grant = first_message("second").await;
-        assert!(grant.strip_prefix("token-of-the-first ").is_some_and(|fence| fence.parse::<u64>().is_ok()), "{grant}");
-    }
-    // The same steps call a waiter of this release, unless the machine is so busy that the hold is long.
-    for _ in 0..1_000 {
-        if first_message("second+").await == "token-of-the-second+ next" {
+        if messages.get_message().unwrap().get_payload::<String>().unwrap() == "token-of-the-second next" {
             return;
         }
     }

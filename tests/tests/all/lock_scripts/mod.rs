@@ -42,7 +42,12 @@ fn compare(connection: &mut Connection, subscriptions: &mut PubSub<'_>, steps: &
         let context = || format!("step {number}, {step:?}");
         let [with_fast_path, in_batch, general] = locks.each_mut().map(|lock| lock.perform(connection, step));
         assert_eq!([&with_fast_path, &in_batch], [&general; 2], "the replies to {}", context());
-        let [with_fast_path, in_batch, general] = scripts::notifications(connection, subscriptions);
+        let mut notifications = scripts::notifications(connection, subscriptions);
+        // Only the fast path of a release calls the next waiter. A call grants nothing, and `lock_redis::full_grants` tests it.
+        for messages in &mut notifications {
+            messages.retain(|message| !message.ends_with(" next"));
+        }
+        let [with_fast_path, in_batch, general] = notifications;
         assert_eq!([&with_fast_path, &in_batch], [&general; 2], "the notifications of {}", context());
         let [with_fast_path, in_batch, general] = locks.each_mut().map(|lock| lock.state(connection));
         with_fast_path.assert_equals(&general, context);

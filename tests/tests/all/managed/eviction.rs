@@ -1,6 +1,7 @@
 //! Servers that evict locks when their memory is full.
 
 use super::*;
+use bellwether::store::EvictionRisk;
 
 fn full(policy: &str, most: &str, without: &[&str]) -> Server {
     let options = ServerOptions::default().with(&["maxmemory", most]).with(&["maxmemory-policy", policy]);
@@ -20,9 +21,13 @@ async fn eviction_policy_that_may_delete_locks_is_reported() {
     ] {
         let server = full(policy, most, without);
         let store = open(&server.url()).await;
-        assert_eq!(store.eviction().await.unwrap().as_deref(), expected, "{policy} {most} without {without:?}");
+        assert_eq!(
+            store.eviction_policy(EvictionRisk::HeldLocks).await.unwrap().as_deref(),
+            expected,
+            "{policy} {most} without {without:?}"
+        );
     }
-    assert_eq!(open("memory:").await.eviction().await.unwrap(), None);
+    assert_eq!(open("memory:").await.eviction_policy(EvictionRisk::HeldLocks).await.unwrap(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

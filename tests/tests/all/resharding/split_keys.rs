@@ -14,7 +14,7 @@ fn is_between(status: LeaseStatus, least: u32, most: u32) -> bool {
 }
 
 async fn renew(store: &Arc<dyn Store>, lock: &LockKeys, token: &Token, lease: Option<Millis>) -> LeaseStatus {
-    store.renew(&[Renewal { lock: lock.clone(), token: token.clone(), lease }]).await.pop().unwrap().unwrap()
+    store.renew(&[Renewal { lock: lock.clone(), token: token.clone(), lease, may_shorten: true }]).await.pop().unwrap().unwrap()
 }
 
 /// Checks that the holder, and nobody else, changes the lease, and that `companion` outlasts it.
@@ -98,7 +98,7 @@ async fn shared_lock_is_kept_and_released_wherever_its_keys_are() {
             check_leases(&store, &moving, lock, holder, lock.fences()).await;
             assert_eq!(release(&store, lock, holder).await, ReleaseOutcome::Now);
             assert_eq!(release(&store, lock, holder).await, ReleaseOutcome::Before);
-            assert_eq!(store.holders(lock).await.unwrap(), others);
+            assert_eq!(u64::from(store.count_holders(lock, u32::MAX).await.unwrap()), others);
             assert!(time_to_live(&moving, lock.key()) <= 120_000, "the key lasts as long as the last lease");
         }
         assert_eq!(time_to_live(&moving, lock.fences()), -2);

@@ -8,7 +8,7 @@ async fn repeat_operation(store: Arc<dyn Store>, operation: usize, stop: Arc<Ato
     let name = format!("operation-{operation}");
     let (lock, held, keys) = (lock(&name), token(), vec![format!("{name}-a"), format!("{name}-b")]);
     let entries: Vec<_> = keys.iter().map(|key| entry(key, 100)).collect();
-    let renewals = [Renewal { lock: lock.clone(), token: held.clone(), lease: Some(ms(500)) }];
+    let renewals = [Renewal { lock: lock.clone(), token: held.clone(), lease: Some(ms(500)), may_shorten: true }];
     while !stop.load(Ordering::Relaxed) {
         let begin = Instant::now();
         let outcome = match operation {

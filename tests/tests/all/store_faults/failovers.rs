@@ -15,7 +15,10 @@ async fn store_follows_a_new_primary_behind_sentinels() {
     assert!(acquired(&store.acquire(&lock, &first, Some(ms(60_000))).await.unwrap()));
     assert_eq!(set.primary().unwrap().command::<String>(&["GET", lock.key()]).unwrap(), first.as_str());
     store.release(&lock, Release::of(&first)).await.unwrap();
-    assert_eq!(timeout(PATIENCE, watch.next()).await.expect("the watch was not moved to the new primary"), Notification::Doubt);
+    assert_eq!(
+        timeout(PATIENCE, next_but_calls(&mut watch)).await.expect("the watch was not moved to the new primary"),
+        Notification::Doubt
+    );
     assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
 
     let set = Arc::new(std::sync::Mutex::new(set));
@@ -54,7 +57,7 @@ async fn store_soon_leaves_a_primary_that_was_replaced_while_it_worked() {
     };
     timeout(LEAVES_WITHIN, moved).await.expect("writes still go to the replaced primary");
     assert_eq!(
-        timeout(LEAVES_WITHIN, watch.next()).await.expect("the watch still uses the replaced primary"),
+        timeout(LEAVES_WITHIN, next_but_calls(&mut watch)).await.expect("the watch still uses the replaced primary"),
         Notification::Doubt
     );
     let replicas = set.replicas().unwrap();
@@ -86,7 +89,10 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
     moving.finish().unwrap();
     assert!(acquired(&attempt.await.unwrap().unwrap()));
     assert!(store.get_many(&keys).await.unwrap().iter().all(Option::is_some));
-    assert_eq!(timeout(PATIENCE, watch.next()).await.expect("the watch did not move with the slot"), Notification::Doubt);
+    assert_eq!(
+        timeout(PATIENCE, next_but_calls(&mut watch)).await.expect("the watch did not move with the slot"),
+        Notification::Doubt
+    );
     assert_eq!(store.release(&lock, Release::of(&mover)).await.unwrap(), ReleaseOutcome::Now);
     assert!(store.is_granted(&lock, &mut watch, PATIENCE).await, "a grant from the slot's new node was missed");
     assert_eq!(store.delete_matching(&format!("{{{}}}-", lock.key()), &Glob::any(), &|_| true).await.unwrap(), 20);
@@ -96,7 +102,7 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
     let holder = token();
     assert!(acquired(&store.acquire(&lock, &holder, Some(ms(60_000))).await.unwrap()));
     assert_eq!(store.release(&lock, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Now);
-    assert_eq!(timeout(PATIENCE, watch.next()).await.expect("the watch is lost"), Notification::Doubt);
+    assert_eq!(timeout(PATIENCE, next_but_calls(&mut watch)).await.expect("the watch is lost"), Notification::Doubt);
     assert!(store.is_granted(&lock, &mut watch, PATIENCE).await, "the watch is lost");
 
     // A primary dies.

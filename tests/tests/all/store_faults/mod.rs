@@ -26,7 +26,7 @@ mod outages;
 mod outdated_sentinel;
 mod refusals;
 
-use crate::attempts::Attempts;
+use crate::attempts::{Attempts, next_but_calls};
 
 const LIMIT: Duration = Duration::from_secs(1);
 

@@ -72,7 +72,8 @@ async fn watch_survives_its_connection() {
     let lock = lock("watched");
     let mut watch = store.watch(&lock).await.unwrap();
     server.restart().unwrap();
-    let notification = timeout(PATIENCE, watch.next()).await.expect("the watch should report that it may have missed a grant");
+    let notification =
+        timeout(PATIENCE, next_but_calls(&mut watch)).await.expect("the watch should report that it may have missed a grant");
     assert_eq!(notification, Notification::Doubt);
     assert!(store.is_granted(&lock, &mut watch, PATIENCE).await, "the watch should be subscribed again");
     server.kill();
@@ -90,7 +91,7 @@ async fn watch_survives_its_connection() {
     while store.watch(&lock).await.is_err() {
         assert!(begin.elapsed() < PATIENCE);
     }
-    assert_eq!(timeout(PATIENCE, watch.next()).await.unwrap(), Notification::Doubt);
+    assert_eq!(timeout(PATIENCE, next_but_calls(&mut watch)).await.unwrap(), Notification::Doubt);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,7 +126,7 @@ async fn scripts_that_were_flushed_are_loaded_again() {
     flush();
     assert!(matches!(store.extend(&lock, &token, ms(1)).await.unwrap(), LeaseStatus::Left(_)));
     flush();
-    let renewals = vec![Renewal { lock: lock.clone(), token: token.clone(), lease: Some(ms(60_000)) }; 10];
+    let renewals = vec![Renewal { lock: lock.clone(), token: token.clone(), lease: Some(ms(60_000)), may_shorten: true }; 10];
     assert!(store.renew(&renewals).await.into_iter().all(|outcome| matches!(outcome, Ok(LeaseStatus::Left(_)))));
     flush();
     assert!(matches!(store.holding(&lock, &token).await.unwrap(), LeaseStatus::Left(_)));

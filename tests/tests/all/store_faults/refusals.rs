@@ -129,7 +129,7 @@ async fn full_store_is_reported_and_still_releases_locks() {
         ReleaseOutcome::NotHeld,
         "a lock that was not acquired should be reported even if the store is full"
     );
-    let renewal = Renewal { lock: held.clone(), token: holder.clone(), lease: Some(ms(60_000)) };
+    let renewal = Renewal { lock: held.clone(), token: holder.clone(), lease: Some(ms(60_000)), may_shorten: true };
     assert!(matches!(store.renew(&[renewal]).await[..], [Ok(LeaseStatus::Left(_))]));
     assert_eq!(store.release(&held, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Now);
     assert_eq!(store.release(&held, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Before);
@@ -156,7 +156,7 @@ async fn full_store_still_renews_and_grants_shared_locks() {
         let refused = store.acquire(&of("free", lock.share()), &token(), None).await.unwrap_err();
         assert!(matches!(refused, Error::Limit(Limit::StoreFull { .. })), "{refused}");
         let renew = async |lock: &LockKeys, token: &Token, lease| {
-            let renewal = Renewal { lock: lock.clone(), token: token.clone(), lease };
+            let renewal = Renewal { lock: lock.clone(), token: token.clone(), lease, may_shorten: true };
             store.renew(&[renewal]).await.remove(0).unwrap()
         };
         assert!(matches!(renew(&lock, &holder, Some(ms(90_000))).await, LeaseStatus::Left(left) if left > ms(60_000).duration()));
@@ -166,7 +166,7 @@ async fn full_store_still_renews_and_grants_shared_locks() {
         assert_eq!(renew(&lock, &token(), Some(ms(90_000))).await, LeaseStatus::No);
         assert_eq!(store.release(&lock, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Now);
         // The new holder confirms the grant.
-        let granted = timeout(PATIENCE, watch.next()).await.unwrap();
+        let granted = timeout(PATIENCE, next_but_calls(&mut watch)).await.unwrap();
         assert!(matches!(&granted, Notification::Granted { token, .. } if *token == waiter), "{granted:?}");
         assert_eq!(renew(&writer, &waiter, None).await, LeaseStatus::Unlimited);
         assert_eq!(

@@ -24,11 +24,15 @@ impl InvalidationListener for Copies {
         self.trusts.store(true, Ordering::Relaxed);
     }
 
+    fn trust_until(&self, _: tokio::time::Instant) {}
+
     fn changed(&self, _: &str) {}
 
     fn all_changed(&self) {}
 
     fn doubt(&self) {}
+
+    fn ended(&self) {}
 }
 
 /// Checks what is only set up after the first reply, including invalidation for a near cache that was registered before.

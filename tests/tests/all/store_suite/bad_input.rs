@@ -43,7 +43,7 @@ pub(crate) async fn unknown_token_has_no_rights(store: Shared, name: &str) {
         assert!(matches!(lock.adopt(malformed).await, Err(Error::Invalid(Invalid::Token))), "{malformed:?}");
     }
     let keys = super::lock(name);
-    let renewal = Renewal { lock: keys.clone(), token: unknown.clone(), lease: Some(ms(LONG)) };
+    let renewal = Renewal { lock: keys.clone(), token: unknown.clone(), lease: Some(ms(LONG)), may_shorten: true };
     assert_eq!(store.renew(&[renewal]).await.pop().unwrap().unwrap(), LeaseStatus::No);
     assert_eq!(store.extend(&keys, &unknown, ms(LONG)).await.unwrap(), LeaseStatus::No);
     assert_eq!(store.release(&keys, Release::of(&unknown)).await.unwrap(), ReleaseOutcome::NotHeld);

@@ -112,7 +112,7 @@ async fn release_to_a_named_waiter_needs_no_queue() {
             store_foreign_data(key);
             let release = Release { next: Some(&next), yields, ..Release::of(&holder) };
             let passed = store.release(&lock, release).await.unwrap();
-            assert!(matches!(passed, ReleaseOutcome::Passed { fence } if fence > first), "{key}: {passed:?}");
+            assert!(matches!(passed, ReleaseOutcome::Passed { fence, .. } if fence > first), "{key}: {passed:?}");
             assert!(exists(key), "the foreign data under {key} should stay");
             // The next holder confirms the lock without a place in the queue.
             fence(store.attempt(&lock, &next, JOINS).await.unwrap());
@@ -183,7 +183,7 @@ async fn foreign_data_does_not_expire_with_the_lock() {
         store_foreign_data(lock.fences());
         assert!(left(store.extend(&lock, &holder, ms(LONG)).await.unwrap()) > ms(LONG).duration());
         assert!(endless(lock.fences()), "after the extension of {:?}", lock.share());
-        let renewal = Renewal { lock: lock.clone(), token: holder.clone(), lease: Some(ms(LONG)) };
+        let renewal = Renewal { lock: lock.clone(), token: holder.clone(), lease: Some(ms(LONG)), may_shorten: true };
         assert!(matches!(store.renew(&[renewal]).await.pop().unwrap().unwrap(), LeaseStatus::Left(_)));
         assert_eq!(store.release(&lock, Release::of(&holder)).await.unwrap(), ReleaseOutcome::Now);
         assert!(exists(lock.fences()) && endless(lock.fences()), "after a release of {:?}", lock.share());
@@ -194,7 +194,7 @@ async fn foreign_data_does_not_expire_with_the_lock() {
     fence(store.acquire(&lock, &holder, Some(ms(LONG))).await.unwrap());
     SERVER.command::<()>(&["DEL", lock.fence()]).unwrap();
     SERVER.command::<u64>(&["RPUSH", lock.fence(), "something else"]).unwrap();
-    let renewal = Renewal { lock: lock.clone(), token: holder.clone(), lease: Some(ms(LONG)) };
+    let renewal = Renewal { lock: lock.clone(), token: holder.clone(), lease: Some(ms(LONG)), may_shorten: true };
     assert!(matches!(store.renew(&[renewal]).await.pop().unwrap().unwrap(), LeaseStatus::Left(_)));
     store.extend(&lock, &holder, ms(LONG)).await.unwrap();
     assert!(endless(lock.fence()));

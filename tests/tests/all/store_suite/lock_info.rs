@@ -3,10 +3,10 @@
 use super::shared_locks::{granted, permit, release_lock, rw, takes, waits};
 use super::*;
 use bellwether::names::{Holder, LockType};
-use bellwether::store::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, MAX_HOLDERS};
+use bellwether::store::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, LockSelection, MAX_HOLDERS};
 
 async fn seen(store: &Shared, lock: &LockKeys) -> LockInfo {
-    store.sight(lock).await.unwrap().expect("the lock is held")
+    store.lock_info(lock).await.unwrap().expect("the lock is held")
 }
 
 /// Returns the only holder of a lock.
@@ -72,7 +72,7 @@ pub(crate) async fn time_held_counts_from_when_each_holder_got_the_lock(store: S
 
 pub(crate) async fn lock_info_does_not_reveal_the_token(store: Shared, name: &str) {
     let (lock, mine, next) = (lock(name), labelled("web-1:17"), token());
-    assert_eq!(store.sight(&lock).await.unwrap(), None);
+    assert_eq!(store.lock_info(&lock).await.unwrap(), None);
     let first = fence(store.acquire(&lock, &mine, Some(ms(LONG))).await.unwrap());
     let sighting = seen(&store, &lock).await;
     assert_eq!((sighting.fence, sighting.waiters, &sighting.lock), (Some(first), 0, &lock));
@@ -85,7 +85,7 @@ pub(crate) async fn lock_info_does_not_reveal_the_token(store: Shared, name: &st
     assert_eq!(fingerprint(&store, &lock).await, before.fingerprint);
     assert!(!format!("{sighting:?}").contains(&mine.as_str()[..32]));
     assert_eq!(store.release(&lock, Release::of(&mine)).await.unwrap(), ReleaseOutcome::Now);
-    assert_eq!(store.sight(&lock).await.unwrap(), None);
+    assert_eq!(store.lock_info(&lock).await.unwrap(), None);
     let second = fence(store.acquire(&lock, &next, None).await.unwrap());
     let after = holder(&store, &lock).await;
     assert_eq!((after.label, after.fence, after.lease_left), (None, Some(second), None));
@@ -95,7 +95,7 @@ pub(crate) async fn lock_info_does_not_reveal_the_token(store: Shared, name: &st
 pub(crate) async fn held_locks_are_listed_by_prefix(store: Shared, name: &str) {
     let prefix = Prefix::new(&format!("{name}:")).unwrap();
     let within = |name: &str| LockKeys::new(&prefix, name).unwrap();
-    assert_eq!(store.sightings(&prefix).await.unwrap(), []);
+    assert_eq!(store.inspect(LockSelection::Under(&prefix)).await.unwrap(), []);
     // There are more than one batch of locks, in all slots, and other keys.
     let mut expected = HashSet::new();
     for number in 0..600 {
@@ -127,7 +127,7 @@ pub(crate) async fn held_locks_are_listed_by_prefix(store: Shared, name: &str) {
         fence(store.acquire(&other, &token(), None).await.unwrap());
     }
     store.set(&entry(within("entry").fence(), "1"), None).await.unwrap();
-    let found = store.sightings(&prefix).await.unwrap();
+    let found = store.inspect(LockSelection::Under(&prefix)).await.unwrap();
     assert_eq!(found.len(), expected.len());
     let found: HashSet<_> = found
         .into_iter()
@@ -144,7 +144,7 @@ pub(crate) async fn prefix_of_listed_locks_is_literal(store: Shared, name: &str)
     fence(store.acquire(&lock(&format!("{name}*a1x")), &token(), None).await.unwrap());
     let meant = LockKeys::new(&wild, "x").unwrap();
     fence(store.acquire(&meant, &token(), None).await.unwrap());
-    let found: Vec<_> = store.sightings(&wild).await.unwrap().into_iter().map(|seen| seen.lock).collect();
+    let found: Vec<_> = store.inspect(LockSelection::Under(&wild)).await.unwrap().into_iter().map(|seen| seen.lock).collect();
     assert_eq!(found, [meant]);
 }
 
@@ -183,9 +183,9 @@ pub(crate) async fn broken_lock_goes_to_the_first_waiter(store: Shared, name: &s
     let fingerprint = &holder.holders[0].fingerprint;
     let broken = store.break_lock(&lock, fingerprint).await.unwrap();
     let BreakOutcome::Yes { fence: raised, handed_on: true } = broken else { panic!("{broken:?}") };
-    match timeout(PATIENCE, watch.next()).await.unwrap() {
-        Notification::Granted { token, fence } => assert!(token == waiters[0] && fence > raised),
-        Notification::Doubt => panic!("the watch reports a missed notification"),
+    match timeout(PATIENCE, next_but_calls(&mut watch)).await.unwrap() {
+        Notification::Granted { token, fence, .. } => assert!(token == waiters[0] && fence > raised),
+        other => panic!("{other:?} instead of a grant"),
     }
     let next = seen(&store, &lock).await;
     assert!(next.fence > Some(raised) && next.waiters == 1 && next.holders[0].fingerprint != *fingerprint, "{next:?}");
@@ -225,28 +225,28 @@ pub(crate) async fn lock_info_lists_all_holders_of_a_shared_lock(store: Shared, 
     );
     assert!(seen.holders[0].lease_left.unwrap() > ms(LONG / 2).duration() && seen.holders[1].lease_left.is_none());
     assert!(!format!("{seen:?}").contains(&one.as_str()[..32]));
-    assert_eq!(store.sight(&three).await.unwrap(), None);
+    assert_eq!(store.lock_info(&three).await.unwrap(), None);
 
     // A renewal and an extension keep the fence. Only a new attempt gets a new one.
     let left = |of: &LockInfo| of.holders.iter().find(|holder| holder.fence == Some(first)).unwrap().lease_left.unwrap();
     store.extend(&reader, &one, ms(LONG)).await.unwrap();
-    assert!(left(&store.sight(&reader).await.unwrap().unwrap()) > ms(LONG).duration());
-    let renewal = Renewal { lock: reader.clone(), token: one.clone(), lease: Some(ms(LONG)) };
+    assert!(left(&store.lock_info(&reader).await.unwrap().unwrap()) > ms(LONG).duration());
+    let renewal = Renewal { lock: reader.clone(), token: one.clone(), lease: Some(ms(LONG)), may_shorten: true };
     store.renew(&[renewal]).await.pop().unwrap().unwrap();
-    assert!(left(&store.sight(&reader).await.unwrap().unwrap()) <= ms(LONG).duration());
+    assert!(left(&store.lock_info(&reader).await.unwrap().unwrap()) <= ms(LONG).duration());
     let again = takes(&store, &reader, &one, LONG).await.unwrap();
-    let seen = store.sight(&reader).await.unwrap().unwrap();
+    let seen = store.lock_info(&reader).await.unwrap().unwrap();
     assert_eq!((seen.holders[0].fence, seen.holders[1].fence), (Some(again), Some(second)));
 
     // The lease of one holder ends, and the other one releases.
     takes(&store, &three, &token(), 50).await.unwrap();
     let last = takes(&store, &three, &two, LONG).await.unwrap();
     outlast(50).await;
-    assert!(store.sight(&three).await.unwrap().unwrap().count <= 1, "a lease of 50 ms does not end");
+    assert!(store.lock_info(&three).await.unwrap().unwrap().count <= 1, "a lease of 50 ms does not end");
     let holder = holder(&store, &three).await;
     assert_eq!((holder.part, holder.fence), (HolderAccess::Permit, Some(last)));
     assert_eq!(release_lock(&store, &three, &two).await, ReleaseOutcome::Now);
-    assert_eq!(store.sight(&three).await.unwrap(), None);
+    assert_eq!(store.lock_info(&three).await.unwrap(), None);
 }
 
 pub(crate) async fn lock_info_counts_more_holders_than_it_lists(store: Shared, name: &str) {
@@ -281,7 +281,7 @@ pub(crate) async fn break_affects_one_of_many_holders(store: Shared, name: &str)
     // The request is repeated because its reply was lost.
     let again = store.break_lock(&two, &slow.fingerprint).await.unwrap();
     assert!(matches!(again, BreakOutcome::Yes { fence, .. } if fence >= raised), "{again:?}");
-    assert_eq!(store.holders(&two).await.unwrap(), 2);
+    assert_eq!(store.count_holders(&two, u32::MAX).await.unwrap(), 2);
 }
 
 pub(crate) async fn broken_readers_and_writers_make_way_for_each_other(store: Shared, name: &str) {
@@ -320,7 +320,7 @@ async fn locks_of_other_programs_are_listed_and_broken() {
         let mut eye = SERVER.connection().unwrap();
         redis::cmd("SET").arg(held.key()).arg(foreign).exec(&mut eye).unwrap();
         assert_eq!(store.break_lock(&held, &before.fingerprint).await.unwrap(), store::BreakOutcome::ChangedHands);
-        let seen = store.sightings(&prefix).await.unwrap().pop().unwrap();
+        let seen = store.inspect(LockSelection::Under(&prefix)).await.unwrap().pop().unwrap();
         let foreign = &seen.holders[0];
         assert!(foreign.label.is_none() && seen.lock == held && seen.fence == before.fence.max(seen.fence), "{seen:?}");
         assert!(matches!(store.break_lock(&held, &foreign.fingerprint).await.unwrap(), store::BreakOutcome::Yes { .. }));
@@ -342,7 +342,7 @@ async fn lock_list_skips_keys_that_are_not_locks() {
     SERVER.command::<()>(&["SET", bad.key(), "held"]).unwrap();
     SERVER.command::<()>(&["RPUSH", bad.fence(), "x"]).unwrap();
     let mut found: Vec<_> = store
-        .sightings(&prefix)
+        .inspect(LockSelection::Under(&prefix))
         .await
         .unwrap()
         .into_iter()
@@ -350,7 +350,7 @@ async fn lock_list_skips_keys_that_are_not_locks() {
         .collect();
     found.sort();
     assert_eq!(found, [("bad".to_owned(), false), ("held".to_owned(), true)]);
-    assert!(matches!(store.sight(&list).await, Err(Error::Invalid(Invalid::ForeignKey { key, .. })) if key == list.key()));
+    assert!(matches!(store.lock_info(&list).await, Err(Error::Invalid(Invalid::ForeignKey { key, .. })) if key == list.key()));
     let refused = store.break_lock(&bad, &fingerprint(&store, &bad).await).await;
     assert!(matches!(refused, Err(Error::Invalid(Invalid::ForeignKey { key, .. })) if key == bad.fence()));
     assert!(store.is_locked(&bad).await.unwrap(), "a failed attempt should change nothing");
@@ -385,7 +385,7 @@ async fn fence_outlasts_the_lock_however_long_it_is_held() {
 
     fence(store.acquire(&renewed, &mine, Some(ms(LONG))).await.unwrap());
     SERVER.command::<()>(&["PEXPIRE", renewed.fence(), "1000"]).unwrap();
-    let renewal = |lease| [Renewal { lock: renewed.clone(), token: mine.clone(), lease }];
+    let renewal = |lease| [Renewal { lock: renewed.clone(), token: mine.clone(), lease, may_shorten: true }];
     store.renew(&renewal(Some(ms(LONG)))).await.pop().unwrap().unwrap();
     assert!(left(&renewed) > RETENTION);
     store.renew(&renewal(None)).await.pop().unwrap().unwrap();

@@ -114,7 +114,7 @@ pub(crate) async fn leases_are_renewed_together(store: Shared, name: &str) {
         if number % 3 > 0 {
             fence(store.acquire(&lock, &token, Some(ms(5000))).await.unwrap());
         }
-        renewals.push(Renewal { lock, token, lease: Some(ms(LONG + number)) });
+        renewals.push(Renewal { lock, token, lease: Some(ms(LONG + number)), may_shorten: true });
     }
     for (number, outcome) in store.renew(&renewals).await.into_iter().enumerate() {
         match outcome.unwrap() {

@@ -45,7 +45,7 @@ mod updates;
 mod wait_queues;
 mod watches;
 
-use crate::attempts::{Attempts, acquire_request};
+use crate::attempts::{Attempts, acquire_request, next_but_calls};
 use crate::shared_servers::{CLUSTER, SENTINEL};
 
 macro_rules! every_store {
@@ -212,7 +212,7 @@ fn entry(key: &str, bytes: impl Into<Bytes>) -> Entry {
 }
 
 async fn has_no_notification(watch: &mut Watch) -> bool {
-    timeout(Duration::from_millis(50), watch.next()).await.is_err()
+    timeout(Duration::from_millis(50), next_but_calls(watch)).await.is_err()
 }
 
 /// Waits until a lease or an expiry of this many milliseconds must have ended. A busy machine only makes the wait longer.
@@ -228,7 +228,7 @@ fn expires_soon(key: &str) -> bool {
 
 /// Shortens a lease that had to last until others were waiting, and lets it end.
 async fn let_lease_end(store: &Shared, lock: &LockKeys, holder: &Token) {
-    let renewal = Renewal { lock: lock.clone(), token: holder.clone(), lease: Some(ms(30)) };
+    let renewal = Renewal { lock: lock.clone(), token: holder.clone(), lease: Some(ms(30)), may_shorten: true };
     let [Ok(LeaseStatus::Left(_))] = store.renew(&[renewal]).await[..] else { panic!("the lock is lost") };
     outlast(30).await;
     assert!(!store.is_locked(lock).await.unwrap(), "a lease of 30 ms does not end");

@@ -155,8 +155,9 @@ async fn batch_is_one_round_trip() {
     let store = opened(&server.url()).await;
     let entries: Vec<_> = (0..200).map(|number| entry(&format!("k{number}"), "x")).collect();
     let keys: Vec<_> = entries.iter().map(|entry| entry.key.clone()).collect();
-    let renewals: Vec<_> =
-        (0..40).map(|number| Renewal { lock: lock(&format!("l{number}")), token: token(), lease: Some(ms(LONG)) }).collect();
+    let renewals: Vec<_> = (0..40)
+        .map(|number| Renewal { lock: lock(&format!("l{number}")), token: token(), lease: Some(ms(LONG)), may_shorten: true })
+        .collect();
     // The first use loads the scripts.
     store.renew(&renewals).await;
     store.delete(&keys).await.unwrap();

@@ -40,9 +40,9 @@ pub(crate) async fn release_lock(store: &Shared, lock: &LockKeys, token: &Token)
 }
 
 pub(crate) async fn granted(watch: &mut Watch) -> (Token, u64) {
-    match timeout(PATIENCE, watch.next()).await.unwrap() {
-        Notification::Granted { token, fence } => (token, fence),
-        Notification::Doubt => panic!("the watch reports a missed notification"),
+    match timeout(PATIENCE, next_but_calls(watch)).await.unwrap() {
+        Notification::Granted { token, fence, .. } => (token, fence),
+        other => panic!("{other:?} instead of a grant"),
     }
 }
 
@@ -51,7 +51,10 @@ pub(crate) async fn rw_lock_has_many_readers_or_one_writer(store: Shared, name: 
     let first = takes(&store, &reader, &a, LONG).await.unwrap();
     let second = takes(&store, &reader, &b, LONG).await.unwrap();
     assert!(second > first);
-    assert_eq!((store.holders(&reader).await.unwrap(), store.holders(&writer).await.unwrap()), (2, 2));
+    assert_eq!(
+        (store.count_holders(&reader, u32::MAX).await.unwrap(), store.count_holders(&writer, u32::MAX).await.unwrap()),
+        (2, 2)
+    );
     assert_eq!(takes(&store, &writer, &c, LONG).await, None);
     assert!(left(store.holding(&reader, &a).await.unwrap()) > ms(LONG / 2).duration());
     assert_eq!(store.holding(&writer, &a).await.unwrap(), LeaseStatus::No, "a reader should not hold the lock as a writer");
@@ -73,7 +76,7 @@ pub(crate) async fn permits_are_counted_and_come_back(store: Shared, name: &str)
     assert!(takes(&store, &permit(name, 3), &c, LONG).await.is_some(), "each client should apply its own number of permits");
     assert_eq!(takes(&store, &two, &token(), LONG).await, None);
     outlast(50).await;
-    assert!(store.holders(&two).await.unwrap() <= 2, "a lease of 50 ms does not end");
+    assert!(store.count_holders(&two, u32::MAX).await.unwrap() <= 2, "a lease of 50 ms does not end");
     assert_eq!(store.holding(&two, &a).await.unwrap(), LeaseStatus::No);
     assert_eq!(store.renew(&[renewal(&two, &a)]).await.pop().unwrap().unwrap(), LeaseStatus::No);
     assert_eq!(release_lock(&store, &two, &a).await, ReleaseOutcome::NotHeld);
@@ -82,7 +85,7 @@ pub(crate) async fn permits_are_counted_and_come_back(store: Shared, name: &str)
 }
 
 fn renewal(lock: &LockKeys, token: &Token) -> Renewal {
-    Renewal { lock: lock.clone(), token: token.clone(), lease: Some(ms(2 * LONG)) }
+    Renewal { lock: lock.clone(), token: token.clone(), lease: Some(ms(2 * LONG)), may_shorten: true }
 }
 
 pub(crate) async fn leases_of_a_shared_lock_are_independent(store: Shared, name: &str) {
@@ -99,7 +102,7 @@ pub(crate) async fn leases_of_a_shared_lock_are_independent(store: Shared, name:
     assert_eq!(store.extend(&lock, &token(), ms(LONG)).await.unwrap(), LeaseStatus::No);
     assert!(fence(store.acquire(&lock, &a, Some(ms(50))).await.unwrap()) > 0, "the same token should acquire again");
     assert!(left(store.holding(&lock, &a).await.unwrap()) > ages.duration(), "a late attempt should not shorten the lease");
-    assert_eq!(store.holders(&lock).await.unwrap(), 3);
+    assert_eq!(store.count_holders(&lock, u32::MAX).await.unwrap(), 3);
     assert!(matches!(store.adopt(&lock, &a, &token()).await, Err(Error::Invalid(_))));
 }
 
@@ -120,7 +123,7 @@ pub(crate) async fn release_of_a_shared_lock_grants_it_to_all_who_fit(store: Sha
             last = fence;
         }
         assert!(has_no_notification(&mut watch).await, "no further waiter fits in");
-        assert_eq!(store.holders(&reader).await.unwrap(), group.len() as u64);
+        assert_eq!(store.count_holders(&reader, u32::MAX).await.unwrap() as usize, group.len());
         assert_eq!(
             takes(&store, &reader, &token(), LONG).await.is_some(),
             group.len() == 3,
@@ -166,7 +169,7 @@ pub(crate) async fn locks_of_different_types_with_one_name_are_separate(store: S
     assert!(!store.is_locked(&reader).await.unwrap() && !store.is_locked(&one).await.unwrap());
     assert!(takes(&store, &writer, &token(), LONG).await.is_some());
     assert!(takes(&store, &one, &token(), LONG).await.is_some());
-    assert_eq!(store.holders(&plain).await.unwrap(), 1);
+    assert_eq!(store.count_holders(&plain, u32::MAX).await.unwrap(), 1);
 }
 
 /// Readers and writers of two processes exclude each other.

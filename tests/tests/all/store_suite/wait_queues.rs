@@ -13,9 +13,9 @@ fn busy(attempt: Attempt) -> u64 {
 }
 
 async fn granted(watch: &mut Watch) -> (Token, u64) {
-    match timeout(PATIENCE, watch.next()).await.unwrap() {
-        Notification::Granted { token, fence } => (token, fence),
-        Notification::Doubt => panic!("the watch reports a missed notification"),
+    match timeout(PATIENCE, next_but_calls(watch)).await.unwrap() {
+        Notification::Granted { token, fence, .. } => (token, fence),
+        other => panic!("{other:?} instead of a grant"),
     }
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn release_can_name_the_next_holder(store: Shared, name: &str) 
     let request = acquire_request(&next, Some(ms(LONG)));
     let release = Release { next: Some(&request), ..Release::of(&holder) };
     let passed = store.release(&lock, release).await.unwrap();
-    let ReleaseOutcome::Passed { fence } = passed else { panic!("{passed:?}") };
+    let ReleaseOutcome::Passed { fence, in_full: false } = passed else { panic!("{passed:?}") };
     assert!(fence > first);
     assert_eq!(store.release(&lock, release).await.unwrap(), passed, "a repeated release should have the same result");
     assert!(has_no_notification(&mut watch).await, "the store should leave the notification to the caller");
@@ -124,7 +124,6 @@ pub(crate) async fn release_can_name_the_next_holder(store: Shared, name: &str) 
 }
 
 pub(crate) async fn hand_off_gives_the_full_lease_only_to_a_waiter_that_may_be_there(store: Shared, name: &str) {
-    use bellwether::store::HandoffOutcome::{InFull, Released};
     let lock = lock(name);
     for (lease, has_left, yields) in [(true, false, false), (true, false, true), (false, false, false), (true, true, false)] {
         let [holder, next] = [token(), token()];
@@ -133,12 +132,13 @@ pub(crate) async fn hand_off_gives_the_full_lease_only_to_a_waiter_that_may_be_t
             assert_eq!(release_lock(&store, &lock, &next).await, ReleaseOutcome::NotHeld);
         }
         let request = acquire_request(&next, lease.then(|| ms(LONG)));
-        let release = Release { next: Some(&request), yields, ..Release::of(&holder) };
-        let outcome = store.hand_off(&lock, release).await.unwrap();
-        let passed @ ReleaseOutcome::Passed { fence } = ReleaseOutcome::from(outcome) else { panic!("{outcome:?}") };
+        let release = Release { next: Some(&request), yields, in_full: true, ..Release::of(&holder) };
+        let outcome = store.release(&lock, release).await.unwrap();
+        let ReleaseOutcome::Passed { fence, in_full } = outcome else { panic!("{outcome:?}") };
         let is_long = left(store.holding(&lock, &next).await.unwrap()) > request.kept.duration();
-        assert_eq!([outcome == InFull { fence }, is_long, fence > first], [lease && !has_left, lease && !has_left, true]);
-        assert_eq!(store.hand_off(&lock, release).await.unwrap(), Released(passed), "a repetition does not start the lease");
+        assert_eq!([in_full, is_long, fence > first], [lease && !has_left, lease && !has_left, true]);
+        let repeated = ReleaseOutcome::Passed { fence, in_full: false };
+        assert_eq!(store.release(&lock, release).await.unwrap(), repeated, "a repetition does not start the lease");
         assert_eq!(release_lock(&store, &lock, &next).await, ReleaseOutcome::Now);
     }
 }
@@ -170,7 +170,7 @@ pub(crate) async fn grant_has_a_short_lease_until_it_is_confirmed(store: Shared,
         granted(&mut watch).await;
         let brief = left(store.holding(&lock, &next.token).await.unwrap());
         assert!(brief <= ms(LONG / 4).duration(), "{brief:?}");
-        let renewal = Renewal { lock: lock.clone(), token: next.token.clone(), lease };
+        let renewal = Renewal { lock: lock.clone(), token: next.token.clone(), lease, may_shorten: true };
         let confirmed = store.renew(&[renewal]).await.pop().unwrap().unwrap();
         match (lease, confirmed, store.holding(&lock, &next.token).await.unwrap()) {
             (Some(_), LeaseStatus::Left(confirmed), LeaseStatus::Left(left)) => {

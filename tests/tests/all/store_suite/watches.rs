@@ -20,9 +20,9 @@ pub(crate) async fn grant_reaches_all_watches(store: Shared, name: &str) {
     let waiter = store.queue(&lock).await;
     assert_eq!(store.release(&lock, Release::of(&mine)).await.unwrap(), ReleaseOutcome::Now);
     for watch in &mut watches {
-        match timeout(PATIENCE, watch.next()).await.unwrap() {
-            Notification::Granted { token, fence } => assert!(token == waiter && fence > first),
-            Notification::Doubt => panic!("the watch reports a missed notification"),
+        match timeout(PATIENCE, next_but_calls(&mut watch)).await.unwrap() {
+            Notification::Granted { token, fence, .. } => assert!(token == waiter && fence > first),
+            other => panic!("{other:?} instead of a grant"),
         }
         assert!(has_no_notification(watch).await, "a grant should be notified once");
     }
@@ -49,7 +49,9 @@ pub(crate) async fn watch_receives_grants_from_before_its_first_poll(store: Shar
     let mut watch = store.watch(&lock).await.unwrap();
     let waiter = store.queue(&lock).await;
     store.release(&lock, Release::of(&mine)).await.unwrap();
-    assert!(matches!(timeout(PATIENCE, watch.next()).await.unwrap(), Notification::Granted { token, .. } if token == waiter));
+    assert!(
+        matches!(timeout(PATIENCE, next_but_calls(&mut watch)).await.unwrap(), Notification::Granted { token, .. } if token == waiter)
+    );
     store.release(&lock, Release::of(&waiter)).await.unwrap();
     // A client that takes turns drops its watch and opens another one at once.
     drop(watch);

@@ -14,9 +14,7 @@ use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::lock::wait_queue::queue::*;
 use crate::names::{LockKeys, LockMode, Prefix};
 use crate::store::memory::MemoryStore;
-use crate::store::{
-    AcquireRequest, Attempt, HandoffOutcome, LeaseStatus, LockStore, Notification, QueueMode, Release, Token, Watch,
-};
+use crate::store::{AcquireRequest, Attempt, LeaseStatus, LockStore, Notification, QueueMode, Release, Token, Watch};
 
 mod events;
 
@@ -235,12 +233,7 @@ impl Simulation {
         let (lock, token, _) = process.holds.remove(hold % process.holds.len());
         let offer = process.queue.offer();
         let release = HandoffOffer::release(offer.as_ref(), &token, None);
-        let released = if offer.as_ref().is_some_and(|offer| offer.in_full) {
-            done(self.store.hand_off(&lock, release))
-        } else {
-            done(self.store.release(&lock, release)).map(HandoffOutcome::Released)
-        };
-        let outcome = released.ok().filter(|_| known);
+        let outcome = done(self.store.release(&lock, release)).ok().filter(|_| known);
         let woken = offer.and_then(|offer| process.queue.on_handoff(&offer, outcome, now, now));
         process.queue.mark_released(&token, now);
         self.wake(at, woken);

@@ -70,10 +70,10 @@ fn extension_works_only_for_the_holder() {
     let (mut table, lock, lease, [a, b], now) = setup();
     table.acquire(&lock, &a, Some(lease), now);
     assert_eq!(table.extend(&lock, &a, lease, now), LeaseStatus::Left(2 * SECOND));
-    assert_eq!(table.renew(&lock, &a, Some(lease), now), LeaseStatus::Left(SECOND));
+    assert_eq!(table.renew(&lock, &a, Some(lease), true, now).unwrap().0, LeaseStatus::Left(SECOND));
     assert_eq!(table.extend(&lock, &b, lease, now), LeaseStatus::No);
-    assert_eq!(table.renew(&lock, &b, Some(lease), now), LeaseStatus::No);
-    assert_eq!(table.renew(&lock, &a, Some(lease), now + SECOND), LeaseStatus::No, "too late");
+    assert_eq!(table.renew(&lock, &b, Some(lease), true, now), None);
+    assert_eq!(table.renew(&lock, &a, Some(lease), true, now + SECOND), None, "too late");
     table.acquire(&lock, &b, None, now + SECOND);
     assert_eq!(table.extend(&lock, &b, lease, now + SECOND), LeaseStatus::Unlimited);
 }
@@ -99,7 +99,7 @@ fn queue_places_last_while_one_waiter_shows_signs_of_life() {
     let gone = almost + Duration::from_millis(1);
     assert!(matches!(table.attempt_all(std::slice::from_ref(&lock), &c, true, almost), Some(AttemptAll::Busy { .. })));
     fence(attempt(&mut table, &c, visits, gone));
-    assert_eq!(table.sight(&lock, gone).unwrap().waiters, 0);
+    assert_eq!(table.inspect(&lock, gone).unwrap().waiters, 0);
     attempt(&mut table, &second, joins, gone);
     assert_eq!(table.first(&lock, gone), Some(&second), "the expired place does not come back");
 }

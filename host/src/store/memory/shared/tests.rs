@@ -70,7 +70,7 @@ fn play(modes: &[LockMode], events: &[Event], fits: impl Fn(&[LockMode]) -> bool
             waiting.retain(|other| *other != index);
         };
         let notify = |notification| {
-            let Notification::Granted { token, fence } = notification else { panic!("{notification:?}") };
+            let Notification::Granted { token, fence, .. } = notification else { panic!("{notification:?}") };
             gets(known.iter().position(|request| request.token == token).unwrap(), fence);
             true
         };
@@ -107,7 +107,7 @@ fn play(modes: &[LockMode], events: &[Event], fits: impl Fn(&[LockMode]) -> bool
                 requests[n] = request(fresh);
                 fresh += 1;
             }
-            Event::Renew(n) => _ = table.renew(&locks[n], &requests[n].token, requests[n].lease, now),
+            Event::Renew(n) => _ = table.renew(&locks[n], &requests[n].token, requests[n].lease, true, now),
             Event::Pass(ms) => now += Duration::from_millis(ms),
         }
         let holders: Vec<_> = (0..modes.len())
@@ -195,7 +195,7 @@ fn queue_places_last_while_one_waiter_shows_signs_of_life() {
     // The lease has ended, and the grant reaches nobody. The sign of life of the last waiter keeps both places.
     assert!(!attempt(&four, QueueMode::NONE, 24));
     assert!(attempt(&four, QueueMode::NONE, 25));
-    assert_eq!(table.sight(&lock, now + 25 * MS).unwrap().waiters, 0);
+    assert_eq!(table.inspect(&lock, now + 25 * MS).unwrap().waiters, 0);
     let (still, gone) = (now + 24 * MS, now + 45 * MS);
     assert_eq!(table.holders(&lock, still), 1);
     table.with(&lock, gone, |state, _| assert!(state.queue.is_empty() && state.holders.is_empty()));
@@ -220,7 +220,7 @@ fn queue_place_with_a_shorter_life_does_not_end_others() {
     table.attempt(&lock, &two, joins, &|_| true, now);
     table.release(&lock, Release { withdraws: Some(&two), ..Release::of(&two.token) }, &|_| true, now);
     table.attempt(&lock, &brief, joins, &|_| true, now + MS);
-    assert_eq!(table.sight(&lock, now + 2 * MS).unwrap().waiters, 0);
+    assert_eq!(table.inspect(&lock, now + 2 * MS).unwrap().waiters, 0);
     assert_eq!(table.holders(&lock, late), 0);
 }
 

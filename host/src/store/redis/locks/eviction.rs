@@ -42,7 +42,7 @@ pub(super) fn warn_once(checked: &Arc<AtomicBool>, topology: &Topology, timeout:
 }
 
 /// The policy by which one of the connected servers may delete locks.
-pub(super) async fn policy(topology: &Topology, timeout: Duration) -> Result<Option<String>, RequestError> {
+pub(in crate::store::redis) async fn policy(topology: &Topology, timeout: Duration) -> Result<Option<String>, RequestError> {
     let deadline = Instant::now() + timeout;
     for live in topology.known_primaries().iter().filter_map(|server| server.open(topology.path())) {
         if let Some(policy) = eviction_policy(&live, deadline).await? {

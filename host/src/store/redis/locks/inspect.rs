@@ -10,10 +10,10 @@ use crate::store::redis::connection::request_error::{BAD_FENCE, RequestError, in
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::request::Request;
 use crate::store::redis::sweep::{Visitor, escaped, sweep};
-use crate::store::{Fingerprint, HolderAccess, HolderInfo, LockInfo, TimedLockInfo};
+use crate::store::{Fingerprint, HolderAccess, HolderInfo, LockInfo};
 
 /// Inspects the locks with a prefix on all servers in parallel.
-pub(super) async fn inspect_all(executor: &Executor, prefix: &Prefix) -> Result<Vec<TimedLockInfo>, RequestError> {
+pub(super) async fn inspect_all(executor: &Executor, prefix: &Prefix) -> Result<Vec<LockInfo>, RequestError> {
     // The first `*` matches an optional brace, the one before the last an optional `at:`. The end matches the last letters of
     // `fence`, `rw` and `permits`; no other companion key ends like that.
     let pattern = format!("*{}*{COMPANION}*[crt][ews]", escaped(prefix.as_str()));
@@ -27,7 +27,7 @@ struct LockFinder<'a> {
     executor: &'a Executor,
     prefix: &'a Prefix,
     /// By key, because a lock may be found more than once.
-    found: Mutex<HashMap<String, TimedLockInfo>>,
+    found: Mutex<HashMap<String, LockInfo>>,
 }
 
 impl Visitor for LockFinder<'_> {
@@ -53,7 +53,7 @@ impl Visitor for LockFinder<'_> {
 }
 
 /// Parses the reply of `inspect.lua` or `shared_inspect.lua`.
-pub(super) fn lock_info(lock: &LockKeys, reply: &Value) -> Result<Option<TimedLockInfo>, RequestError> {
+pub(super) fn lock_info(lock: &LockKeys, reply: &Value) -> Result<Option<LockInfo>, RequestError> {
     let strange = || unexpected_reply("the holders of a lock", reply);
     let Value::Array(parts) = reply else { return Err(strange()) };
     if parts.is_empty() {
@@ -64,7 +64,7 @@ pub(super) fn lock_info(lock: &LockKeys, reply: &Value) -> Result<Option<TimedLo
     let holders = holders.iter().filter_map(|parts| holder(parts).transpose()).collect::<Result<_, _>>()?;
     let number = |value| integer(value).map(|number| u64::try_from(number).unwrap_or(0));
     let (count, fence, waiters) = (number(count)?, digits(fence), number(waiters)?);
-    Ok(Some(TimedLockInfo::new(LockInfo { lock: lock.clone(), holders, count, fence, waiters }, digits(now))))
+    Ok(Some(LockInfo { lock: lock.clone(), holders, count, fence, waiters, read_at: digits(now) }))
 }
 
 /// Parses one holder of `inspect_common.lua`; `None` for one that another program has added.

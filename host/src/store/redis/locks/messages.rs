@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::request::Request;
-use crate::store::{Notification, Token, WatchEvent};
+use crate::store::{Notification, Token};
 
 /// The waiter that comes after a grant.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,14 +24,14 @@ pub(in crate::store::redis) struct NextWaiter<'a> {
 }
 
 /// `None` for an unknown message.
-pub(in crate::store::redis) fn parse(payload: Option<&Value>) -> Option<(WatchEvent, Option<NextWaiter<'_>>)> {
+pub(in crate::store::redis) fn parse(payload: Option<&Value>) -> Option<(Notification, Option<NextWaiter<'_>>)> {
     let Some(Value::BulkString(payload)) = payload else { return None };
     let mut words = std::str::from_utf8(payload).ok()?.splitn(5, ' ');
     let token = Token::parse(words.next()?).ok()?;
     let event = match (words.next()?, words.next()) {
-        ("next", None) => WatchEvent::Called(token),
-        (fence, None) => WatchEvent::Notified(Notification::Granted { token, fence: fence.parse().ok()? }),
-        (fence, Some("full")) => WatchEvent::GrantedInFull { token, fence: fence.parse().ok()? },
+        ("next", None) => Notification::Called(token),
+        (fence, None) => Notification::Granted { token, fence: fence.parse().ok()?, in_full: false },
+        (fence, Some("full")) => Notification::Granted { token, fence: fence.parse().ok()?, in_full: true },
         _ => return None,
     };
     Some((event, words.next().zip(words.next()).map(|(token, client)| NextWaiter { token, client })))
@@ -63,12 +63,12 @@ mod tests {
     fn messages_are_parsed_or_unknown() {
         let token = Token::random().unwrap();
         let message = |rest: &str| Value::BulkString(format!("{}{rest}", token.as_str()).into());
-        let full = || WatchEvent::GrantedInFull { token: token.clone(), fence: 7 };
+        let granted = |in_full| Notification::Granted { token: token.clone(), fence: 7, in_full };
         for (rest, expected) in [
-            (" 7", Some((WatchEvent::Notified(Notification::Granted { token: token.clone(), fence: 7 }), None))),
-            (" next", Some((WatchEvent::Called(token.clone()), None))),
-            (" 7 full", Some((full(), None))),
-            (" 7 full other its+", Some((full(), Some(NextWaiter { token: "other", client: "its+" })))),
+            (" 7", Some((granted(false), None))),
+            (" next", Some((Notification::Called(token.clone()), None))),
+            (" 7 full", Some((granted(true), None))),
+            (" 7 full other its+", Some((granted(true), Some(NextWaiter { token: "other", client: "its+" })))),
             ("", None),
             (" next full", None),
             (" 7 half", None),

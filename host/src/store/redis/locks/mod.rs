@@ -5,21 +5,21 @@ use redis::Value;
 
 use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
 use super::scripts::lock_batch::Operation;
-use super::scripts::request::{Argument, LeaseChange, NextLease, Request, may_overtake};
+use super::scripts::request::{Argument, LeaseChange, Request, may_overtake};
 use super::scripts::{self, LockScript};
-use super::topology::{Topology, slots};
+use super::topology::slots;
 use super::{RedisStore, proxy};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
-use crate::names::{LockKeys, Prefix};
+use crate::names::LockKeys;
 use crate::store::locks::FORGOTTEN_RELEASE;
 use crate::store::{
-    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, HandoffOutcome, LeaseStatus, LockInfo, LockStore,
-    QueueMode, Release, ReleaseOutcome, Renewal, Reply, TimedLockInfo, Token, Watch, already_released, check_adoptable,
+    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, LeaseStatus, LockInfo, LockSelection, LockStore,
+    QueueMode, Release, ReleaseOutcome, Renewal, Reply, Token, Watch, already_released, check_adoptable,
 };
 
 pub(super) mod batching;
-mod eviction;
+pub(super) mod eviction;
 mod inspect;
 pub(super) mod messages;
 mod moving_slot;
@@ -65,10 +65,6 @@ impl LockStore for RedisStore {
         .boxed()
     }
 
-    fn same_step(&self, one: &LockKeys, other: &LockKeys) -> bool {
-        matches!(self.executor.topology(), Topology::One(_)) || slots::slot(one.key()) == slots::slot(other.key())
-    }
-
     fn adopt<'a>(&'a self, lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Reply<'a, Option<Adopted>> {
         async move {
             check_adoptable(lock)?;
@@ -86,38 +82,39 @@ impl LockStore for RedisStore {
     }
 
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome> {
-        self.release_with(lock, release, NextLease::Short).map(|outcome| outcome.map(Into::into)).boxed()
-    }
-
-    fn hand_off<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, HandoffOutcome> {
-        let lease = if lock.share().is_alone() && release.next.is_some() { NextLease::Full } else { NextLease::Short };
-        self.release_with(lock, release, lease).boxed()
+        async move {
+            let is_plain = release.withdraws.is_none() && release.next.is_none() && !release.token.has_stray_request();
+            let operation = is_plain.then_some(Operation::Release);
+            let argument = Argument::Next(self.waiter(), release);
+            let reply = match self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await {
+                Err(error) if is_half_moved(&error) => return MovingSlot::begin(self).release(lock, release).boxed().await,
+                reply => reply?,
+            };
+            if matches!(reply, Value::Int(1)) {
+                return Ok(ReleaseOutcome::Now);
+            }
+            if let Some(fence) = inspect::digits(&reply) {
+                return Ok(ReleaseOutcome::Passed { fence, in_full: true });
+            }
+            match numbers_or_warning(lock, &reply).as_deref() {
+                Some([0]) => Ok(ReleaseOutcome::NotHeld),
+                Some([1]) => Ok(ReleaseOutcome::Now),
+                Some([2]) => Ok(ReleaseOutcome::Before),
+                Some([3, fence]) => Ok(ReleaseOutcome::Passed { fence: fence.unsigned_abs(), in_full: false }),
+                Some([4]) => self.forgotten_release(release.token),
+                _ => Err(self.unexpected_reply("a release's outcome", &reply)),
+            }
+        }
+        .boxed()
     }
 
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
         self.change_lease([LockScript::Extend, LockScript::ExtendKey], lock, token, LeaseChange::Extend(by)).boxed()
     }
 
-    fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
+    fn confirm<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, lease: Option<Millis>) -> Reply<'a, Option<u64>> {
         async move {
-            let mut outcomes = self.renew_at_least(renewals).await;
-            let mut resets = Vec::new();
-            for (Renewal { lock, token, lease }, outcome) in renewals.iter().zip(&mut outcomes) {
-                if let Some(lease) = lease.filter(|lease| outcome.as_ref().is_ok_and(|status| status.exceeds(*lease))) {
-                    let reset =
-                        self.change_lease([LockScript::Renew, LockScript::RenewKey], lock, token, LeaseChange::Reset(lease));
-                    resets.push(reset.map(|now| *outcome = now));
-                }
-            }
-            join_all(resets).await;
-            outcomes
-        }
-        .boxed()
-    }
-
-    fn confirm<'a>(&'a self, Renewal { lock, token, lease }: &'a Renewal) -> Reply<'a, Option<u64>> {
-        async move {
-            let argument = Argument::Lease(LeaseChange::Confirm(*lease));
+            let argument = Argument::Lease(LeaseChange::Confirm(lease));
             match self.ask(Request::Run(LockScript::Renew.script(lock), lock, token, argument)).await {
                 Err(error) if is_half_moved(&error) => Ok(None),
                 reply => Ok(inspect::digits(&reply?)),
@@ -126,7 +123,7 @@ impl LockStore for RedisStore {
         .boxed()
     }
 
-    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
+    fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
         async move {
             let request = |renewal: &'a Renewal| {
                 Request::Run(
@@ -144,13 +141,24 @@ impl LockStore for RedisStore {
             let mut outcomes: Vec<_> = renewals.iter().zip(replies).map(outcome).collect();
             let refused = renewals.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.as_ref().is_err_and(is_half_moved));
             let repetitions: Vec<_> = refused
-                .map(|(Renewal { lock, token, lease }, outcome)| {
+                .map(|(Renewal { lock, token, lease, .. }, outcome)| {
                     MovingSlot::begin(self)
                         .change_lease(LockScript::RenewKey, lock, token, LeaseChange::Renew(*lease))
                         .map(|now| *outcome = now)
                 })
                 .collect();
             join_all(repetitions).await;
+            let mut resets = Vec::new();
+            for (Renewal { lock, token, lease, may_shorten }, outcome) in renewals.iter().zip(&mut outcomes) {
+                if let (true, Some(lease)) = (*may_shorten, *lease)
+                    && outcome.as_ref().is_ok_and(|status| status.exceeds(lease))
+                {
+                    let reset =
+                        self.change_lease([LockScript::Renew, LockScript::RenewKey], lock, token, LeaseChange::Reset(lease));
+                    resets.push(reset.map(|now| *outcome = now));
+                }
+            }
+            join_all(resets).await;
             outcomes
         }
         .boxed()
@@ -162,39 +170,25 @@ impl LockStore for RedisStore {
             .boxed()
     }
 
-    fn is_locked<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, bool> {
-        self.number(Request::Exists(lock.key())).map(|count| count.map(|count| count > 0)).boxed()
+    fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32> {
+        let request = if limit == 1 || lock.share().is_alone() { Request::Exists(lock.key()) } else { Request::Count(lock) };
+        async move { Ok(u32::try_from(self.number(request).await?).unwrap_or(limit).min(limit)) }.boxed()
     }
 
-    fn holders<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, u64> {
+    fn inspect<'a>(&'a self, locks: LockSelection<'a>) -> Reply<'a, Vec<LockInfo>> {
         async move {
-            if lock.share().is_alone() {
-                return self.is_locked(lock).await.map(u64::from);
+            match locks {
+                LockSelection::One(lock) => {
+                    let reply = self.ask(Request::Inspect(lock)).await?;
+                    inspect::lock_info(lock, &reply).map(Vec::from_iter).map_err(|fault| self.error(fault, lock.key()))
+                }
+                LockSelection::Under(prefix) => {
+                    let found = inspect::inspect_all(&self.untouching().executor, prefix).await;
+                    found.map_err(|fault| self.error(fault, prefix.as_str()))
+                }
             }
-            self.number(Request::Count(lock)).await.map(i64::unsigned_abs)
         }
         .boxed()
-    }
-
-    fn sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<LockInfo>> {
-        async move { Ok(self.timed_sight(lock).await?.map(|timed| timed.info)) }.boxed()
-    }
-
-    fn timed_sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<TimedLockInfo>> {
-        async move {
-            let reply = self.ask(Request::Inspect(lock)).await?;
-            inspect::lock_info(lock, &reply).map_err(|fault| self.error(fault, lock.key()))
-        }
-        .boxed()
-    }
-
-    fn sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<LockInfo>> {
-        async move { Ok(self.timed_sightings(prefix).await?.into_iter().map(|timed| timed.info).collect()) }.boxed()
-    }
-
-    fn timed_sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<TimedLockInfo>> {
-        let executor = &self.untouching().executor;
-        async move { inspect::inspect_all(executor, prefix).await.map_err(|fault| self.error(fault, prefix.as_str())) }.boxed()
     }
 
     fn break_lock<'a>(&'a self, lock: &'a LockKeys, seen: &'a Fingerprint) -> Reply<'a, BreakOutcome> {
@@ -206,14 +200,6 @@ impl LockStore for RedisStore {
                 Some([2]) => Ok(BreakOutcome::ChangedHands),
                 _ => Err(self.unexpected_reply("the outcome of breaking a lock", &reply)),
             }
-        }
-        .boxed()
-    }
-
-    fn eviction(&self) -> Reply<'_, Option<String>> {
-        async move {
-            let policy = eviction::policy(self.executor.topology(), self.executor.timeout()).await;
-            policy.map_err(|fault| self.error(fault, ""))
         }
         .boxed()
     }
@@ -235,32 +221,6 @@ impl RedisStore {
     /// Called after a lock was acquired.
     fn after_acquire(&self) {
         eviction::warn_once(&self.eviction_checked, self.executor.topology(), self.executor.timeout(), &self.address);
-    }
-
-    async fn release_with(&self, lock: &LockKeys, release: Release<'_>, lease: NextLease) -> Result<HandoffOutcome, Error> {
-        let is_plain = release.withdraws.is_none() && release.next.is_none() && !release.token.has_stray_request();
-        let operation = is_plain.then_some(Operation::Release);
-        let argument = Argument::Next(self.waiter(), release, lease);
-        let reply = match self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await {
-            Err(error) if is_half_moved(&error) => {
-                return MovingSlot::begin(self).release(lock, release).boxed().await.map(HandoffOutcome::Released);
-            }
-            reply => reply?,
-        };
-        if matches!(reply, Value::Int(1)) {
-            return Ok(HandoffOutcome::Released(ReleaseOutcome::Now));
-        }
-        if let Some(fence) = inspect::digits(&reply) {
-            return Ok(HandoffOutcome::InFull { fence });
-        }
-        Ok(HandoffOutcome::Released(match numbers_or_warning(lock, &reply).as_deref() {
-            Some([0]) => ReleaseOutcome::NotHeld,
-            Some([1]) => ReleaseOutcome::Now,
-            Some([2]) => ReleaseOutcome::Before,
-            Some([3, fence]) => ReleaseOutcome::Passed { fence: fence.unsigned_abs() },
-            Some([4]) => self.forgotten_release(release.token)?,
-            _ => return Err(self.unexpected_reply("a release's outcome", &reply)),
-        }))
     }
 
     /// Changes a lease by the first script, or by the second if the slot is half moved.

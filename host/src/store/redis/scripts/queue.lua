@@ -93,13 +93,10 @@ end
 -- A hold of less than this many microseconds is short. release_fast.lua has the same number.
 local SHORT_HOLD = 20000
 
--- Tells a waiter that its turn is near, so that it can report that it is ready; see release_fast.lua. Clients without a '+' at the
--- end of their name do not know this message.
+-- Tells a waiter that its turn is near, so that it can report that it is ready; see release_fast.lua.
 local function call_next(channel, publish, place)
   local token, _, _, client = read_place(place)
-  if string.sub(client, -1) == '+' then
-    notify(channel, publish, client, token .. ' next')
-  end
+  notify(channel, publish, client, token .. ' next')
 end
 
 -- Gives the free lock to the token of a place. Until the client confirms it, the lock lasts no longer than the place is kept.

@@ -42,7 +42,7 @@ if (is_handoff or not ARGV[3]) and #ARGV[1] >= 16 then
     local held, passed_on = fence - (tonumber(last) or 0), ''
     if token and (ready or held < 20000) then
       local second = redis.pcall('ZRANGE', KEYS[3], '0', '0')[1]
-      local its_token, its_client = string.match(second or '', '^(%S+) %S+ %S+ (%S+%+) %S+$')
+      local its_token, its_client = string.match(second or '', '^(%S+) %S+ %S+ (%S+) %S+$')
       if its_token and ready and held >= 2000 then
         -- There is time for another round trip, so the new holder makes the call, and the hand-off has one message fewer.
         passed_on = ' ' .. its_token .. ' ' .. its_client

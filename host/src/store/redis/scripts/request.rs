@@ -74,15 +74,8 @@ pub(crate) enum Argument<'a> {
     Lease(LeaseChange),
     /// An acquire: the client, how it queues, and its request.
     Queueing(Waiter<'a>, QueueMode, &'a AcquireRequest),
-    /// A release: the client, which waiter is next, and with which lease.
-    Next(Waiter<'a>, Release<'a>, NextLease),
-}
-
-/// The lease that a release gives to the waiter that it names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NextLease {
-    Short,
-    Full,
+    /// A release: the client, and which waiter is next.
+    Next(Waiter<'a>, Release<'a>),
 }
 
 /// What a request does to a lease. `None` is a lease without an end.
@@ -460,11 +453,11 @@ fn run(script: &Script, lock: &LockKeys, token: &Token, argument: Argument<'_>) 
                 command.arg(if joins { "join" } else { "" }).arg(if fair { "fair" } else { "" }).arg(waiter.publish);
             }
         }
-        Argument::Next(waiter, Release { withdraws, next, yields, .. }, lease) => {
+        Argument::Next(waiter, Release { withdraws, next, yields, in_full, .. }) => {
             command.arg(waiter.publish);
             if !alone || withdraws.is_some() || next.is_some() || token.has_stray_request() {
                 command.arg(waiter.place(lock, withdraws)).arg(waiter.place(lock, next)).arg(if yields { "yield" } else { "" });
-                command.arg(pin(token)).arg((lease == NextLease::Full).then_some("full"));
+                command.arg(pin(token)).arg((in_full && alone && next.is_some()).then_some("full"));
             }
         }
     }

@@ -313,9 +313,9 @@ impl Server {
         self.known().state.identity().is_some()
     }
 
-    /// Whether it is known to have been started again after this time.
-    pub(crate) fn has_restarted_since(&self, time: Instant) -> bool {
-        self.known().state.has_restarted_since(time)
+    /// When it was last started again, as far as that is known.
+    pub(crate) fn restarted_at(&self) -> Option<Instant> {
+        self.known().state.restarted_at()
     }
 
     /// Applies an event, and acts on a new condition.

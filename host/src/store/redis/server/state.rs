@@ -169,9 +169,10 @@ impl ServerState {
         now.saturating_duration_since(began) < max_wait
     }
 
-    /// Whether the process at the address was started after this time. A replica that takes over has been running for longer.
-    pub(super) fn has_restarted_since(&self, time: Instant) -> bool {
-        self.restart.is_some_and(|Restart { noticed, uptime }| noticed > time && uptime <= noticed - time + UPTIME_GRAIN)
+    /// When the process that has replaced another one at the address was started, at the latest. For a replica that has taken over,
+    /// that is long before the failover.
+    pub(super) fn restarted_at(&self) -> Option<Instant> {
+        self.restart.and_then(|Restart { noticed, uptime }| noticed.checked_sub(uptime.saturating_sub(UPTIME_GRAIN)))
     }
 }
 
@@ -252,11 +253,11 @@ mod tests {
     fn restart_is_told_from_a_failover_by_the_uptime() {
         let (mut state, start) = (ServerState::default(), Instant::now());
         connect(&mut state, &Identity { uptime: Some(Duration::ZERO), ..primary("a") }, false, start + SECOND);
-        assert!(!state.has_restarted_since(start), "nobody ran before it");
+        assert!(state.restarted_at() <= Some(start), "nobody ran before it");
         connect(&mut state, &primary("b"), false, start + 10 * SECOND);
-        assert!(!state.has_restarted_since(start));
+        assert!(state.restarted_at() <= Some(start));
         connect(&mut state, &Identity { uptime: Some(5 * SECOND), ..primary("c") }, false, start + 20 * SECOND);
-        assert_eq!([0, 15, 17, 21].map(|at| state.has_restarted_since(start + at * SECOND)), [true, true, false, false]);
+        assert_eq!([0, 15, 17, 21].map(|at| state.restarted_at() > Some(start + at * SECOND)), [true, true, false, false]);
     }
 
     #[test]

@@ -94,7 +94,7 @@ impl Replicas for RedisReplicas {
         Route(primary.number(path))
     }
 
-    fn survey<'a>(
+    fn start_poll<'a>(
         &'a self,
         lock: &'a LockKeys,
         token: &'a Token,
