@@ -12,10 +12,10 @@ use super::metrics::Operation;
 use super::pipeline::check_size;
 use super::version::split_version;
 use super::{Cache, Caches, EnvelopeChoice, StageChoice};
-use crate::error::{Error, limited};
+use crate::error::{Error, Invalid, limited};
 use crate::glob::Glob;
-use crate::store::Replacement;
 use crate::store::browse::{Browse, ScannedEntry};
+use crate::store::{Counter, IncrementRequest, Replacement};
 
 /// A part of a bucket's keys. They are in the order of their digests, so a number says where the next page begins, without anything that the
 /// host would have to remember.
@@ -96,7 +96,8 @@ impl Cache {
             self.count_bytes(key.iter().map(|key| key.len() + NUMBER))?;
             let _invalidation = self.invalidate_local(&key);
             let [key] = &key;
-            self.inner.store.increment(key, by, kept).await
+            let sum = self.inner.store.increment(&IncrementRequest { key, by, counter: Counter::Bare, kept }).await?;
+            sum.ok_or_else(|| Invalid::NotANumber { key: key.clone() }.into())
         };
         self.timed(Operation::Set, increment).await
     }
@@ -171,7 +172,6 @@ mod tests {
 
     use super::super::{CacheSettings, Ttl};
     use super::*;
-    use crate::error::Invalid;
     use crate::store::memory::MemoryStore;
 
     fn caches() -> Caches {

@@ -200,7 +200,7 @@ impl Cache {
         let key = key.into();
         let lifetime = async {
             let key = self.stored_key(key.parts()).await?;
-            let (stored, (ttl, _)) = try_join(self.inner.store.get(&key), self.inner.store.left(&key)).await?;
+            let (stored, (ttl, _)) = try_join(self.inner.store.get(&key), self.inner.store.ttl_and_tags(&key)).await?;
             match stored {
                 Some(stored) if !self.is_invalidated(&stored).await? => Ok(self.entry_lifetime(&stored, ttl)),
                 _ => Ok(None),

@@ -24,7 +24,7 @@ use crate::envelope::{CLAIMABLE_HEADER, Generation, Tag, TagState, is_tagged, ta
 use crate::error::{Error, Invalid};
 use crate::names::{check_tag, check_tags, tag_key};
 use crate::store::sending::pipelined;
-use crate::store::{INVALIDATION_RETENTION, TagRequest, TagVersion};
+use crate::store::{DiscardRequest, INVALIDATION_RETENTION, ReadLimit, TagRequest, TagVersion};
 
 /// For how long, at least, the store keeps the generation of a tag for a computation without a renewal.
 pub(super) const TAG_LEASE: Millis = Millis::seconds(60);
@@ -144,7 +144,7 @@ impl Cache {
 
     /// Deletes an invalidated entry, so that its next reader does not have to check its tags.
     pub(super) async fn delete_invalidated(&self, key: &str, stored: Bytes) {
-        if let Err(error) = self.inner.store.discard(key, &stored).await {
+        if let Err(error) = self.inner.store.discard(DiscardRequest::of(key, &stored)).await {
             tracing::debug!(key, %error, "an invalidated entry could not be deleted: its next reader tries again");
         }
     }
@@ -188,7 +188,7 @@ impl Cache {
     pub(super) async fn delete_before_claim(&self, key: &str, InvalidatedEntry { header, unconfirmed }: &InvalidatedEntry) {
         let Some(Tag { name, generation }) = unconfirmed else { return self.delete_invalidated(key, header.clone()).await };
         let tag = tag_key(&self.inner.pipeline.key_prefix, name);
-        _ = self.inner.store.discard_if_invalidated(key, header, &tag, *generation).await;
+        _ = self.inner.store.discard(DiscardRequest { key, seen: header, unless_current: Some((&tag, *generation)) }).await;
     }
 
     /// Whether an entry was invalidated by a tag.
@@ -226,8 +226,8 @@ impl Cache {
     ) -> Result<TagStates<'t>, Error> {
         let keys: Vec<_> = states.keys().map(|name| tag_key(&self.inner.pipeline.key_prefix, name)).collect();
         if !keys.is_empty() {
-            let read = store.get_many(&keys).await?;
-            states.values_mut().zip(read).for_each(|(state, read)| *state = read);
+            let read = store.get_many(&keys, ReadLimit::Whole).await?;
+            states.values_mut().zip(read).for_each(|(state, read)| *state = read.into_bytes());
         }
         Ok(TagStates(states))
     }

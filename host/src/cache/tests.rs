@@ -326,7 +326,7 @@ async fn corrupt_entry_is_an_error_with_the_cause() {
     let key = cache.entry_key("a").await.unwrap();
     let whole = store.get(&key).await.unwrap().unwrap();
     let with = async |bytes: Vec<u8>| {
-        store.set(&Entry { key: key.clone(), bytes: bytes.into() }, None).await.unwrap();
+        store.set(&[Entry { key: key.clone(), bytes: bytes.into() }], None).await.unwrap();
         cache.get::<Page>("a").await.unwrap_err()
     };
     let changed = |at: usize, byte: u8| {

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
 use super::Ttl;
 use crate::glob::Glob;
@@ -24,8 +25,9 @@ pub struct Browse<'a> {
     pub closely: u64,
 }
 
-/// Called with each batch. [`ControlFlow::Break`] ends the scan; other nodes still finish their current batch.
-pub type ScanCallback<'a> = &'a mut (dyn FnMut(Vec<ScannedEntry>) -> ControlFlow<()> + Send);
+/// Called with each batch. The scan of that node waits for the answer.
+/// [`ControlFlow::Break`] ends the scan; other nodes still finish their current batch.
+pub type ScanCallback<'a> = &'a mut (dyn FnMut(Vec<ScannedEntry>) -> BoxFuture<'static, ControlFlow<()>> + Send);
 
 /// An entry that was found.
 #[derive(Debug, Clone, PartialEq, Eq)]

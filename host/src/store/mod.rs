@@ -46,8 +46,9 @@ pub use crate::envelope::{Claim, Generation, Tag, TagState};
 pub use crate::names::{LockKeys, LockMode};
 pub use crate::rate::TakeRequest;
 pub use entries::{
-    AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION,
-    Replacement, StaleValue, SwapRequest, TagRequest, TagVersion, TouchOutcome, TouchRequest, Ttl, WriteCondition,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Counter, DiscardRequest, Entry, EntryStore, FillRequest,
+    INVALIDATION_RETENTION, IncrementRequest, ReadLimit, ReadOutcome, Replacement, StaleValue, SwapRequest, TagRequest,
+    TagVersion, TouchOutcome, TouchRequest, Ttl, WriteCondition,
 };
 pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, LockSelection, MAX_HOLDERS};
 use locks::already_released;
@@ -98,6 +99,10 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
 
     /// Where a key is kept, as far as this process knows. Sends nothing.
     fn locate(&self, key: &str) -> KeyLocation;
+
+    /// Whether one operation can use any two keys at the moment. Only then are [`SwapRequest::if_held`] and
+    /// [`DiscardRequest::unless_current`] of use.
+    fn has_all_keys(&self) -> bool;
 
     /// This process's estimate of the store's clock, in milliseconds since 1970.
     fn now(&self) -> u64;

@@ -1,6 +1,7 @@
 //! A store that fails on purpose, to test what programs do then.
 
 use std::fmt;
+use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -12,13 +13,14 @@ use tokio::runtime::Handle;
 use super::browse::{Browse, ScanCallback};
 use super::memory::MemoryStore;
 use super::{
-    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry,
-    EntryStore, EvictionRisk, FillRequest, Fingerprint, KeyLocation, LeaseStatus, LockInfo, LockSelection, LockStore, QueueMode,
-    Release, ReleaseOutcome, Renewal, Replicas, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, Token,
-    TouchOutcome, TouchRequest, Ttl, Watch,
+    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Counter,
+    DiscardRequest, Entry, EntryStore, EvictionRisk, FillRequest, Fingerprint, IncrementRequest, InvalidationListener,
+    KeyLocation, LeaseStatus, LockInfo, LockSelection, LockStore, QueueMode, ReadLimit, ReadOutcome, Release, ReleaseOutcome,
+    Renewal, Replicas, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, Token, TouchOutcome, TouchRequest,
+    Tracking, Ttl, Watch,
 };
 use crate::clock::Millis;
-use crate::envelope::Tag;
+use crate::envelope::{Tag, has_no_value};
 use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::glob::Glob;
 use crate::names::LockKeys;
@@ -164,7 +166,7 @@ pub(crate) enum Op {
     Fill,
     GetMany,
     WatchEntry,
-    Replace,
+    PutPlaceholder,
     Swap,
     OtherRead,
     OtherWrite,
@@ -177,7 +179,7 @@ impl Op {
             Self::Extend | Self::Renew | Self::Holding => Request::Hold,
             Self::Release => Request::Release,
             Self::Inspect | Self::Claim | Self::GetMany | Self::WatchEntry | Self::OtherRead => Request::Read,
-            Self::Break | Self::Fill | Self::Replace | Self::Swap | Self::OtherWrite => Request::Write,
+            Self::Break | Self::Fill | Self::PutPlaceholder | Self::Swap | Self::OtherWrite => Request::Write,
         }
     }
 }
@@ -250,6 +252,10 @@ impl Store for UnreliableStore {
         self.inner.locate(key)
     }
 
+    fn has_all_keys(&self) -> bool {
+        self.inner.has_all_keys()
+    }
+
     fn now(&self) -> u64 {
         self.inner.now()
     }
@@ -308,27 +314,47 @@ impl LockStore for UnreliableStore {
 impl EntryStore for UnreliableStore {
     pass_on! {
         OtherRead get(key: &'a str) -> Option<Bytes>;
-        GetMany get_many(keys: &'a [String]) -> Vec<Option<Bytes>>;
-        GetMany get_within(keys: &'a [String], sizes: &'a [usize]) -> Vec<Result<Option<Bytes>, usize>>;
-        Claim claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome;
-        Claim claim_within(key: &'a str, request: &'a ClaimRequest, size: usize) -> Result<ClaimOutcome, usize>;
+        GetMany get_many(keys: &'a [String], limit: ReadLimit<'a>) -> Vec<ReadOutcome>;
         WatchEntry watch_entry(key: &'a str) -> Watch;
-        OtherRead left(key: &'a str) -> (Ttl, Vec<Tag>);
-        OtherRead browse(which: Browse<'a>, report: ScanCallback<'a>) -> ();
-        OtherWrite set(entry: &'a Entry, expire: Option<Millis>) -> (), changes std::iter::once(&entry.key);
-        OtherWrite set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), changes entries.iter().map(|entry| &entry.key);
-        OtherWrite prolong(renewal: ClaimRenewal<'a>) -> bool;
-        OtherWrite abandon(release: ClaimRelease<'a>) -> bool;
-        OtherWrite discard(key: &'a str, seen: &'a Bytes) -> ();
+        OtherRead ttl_and_tags(key: &'a str) -> (Ttl, Vec<Tag>);
+        OtherRead scan(which: Browse<'a>, report: ScanCallback<'a>) -> ();
+        OtherWrite set(entries: &'a [Entry], expire: Option<Millis>) -> (), changes entries.iter().map(|entry| &entry.key);
+        OtherWrite renew_claim(renewal: ClaimRenewal<'a>) -> bool;
+        OtherWrite release_claim(release: ClaimRelease<'a>) -> bool;
+        OtherWrite discard(request: DiscardRequest<'a>) -> ();
         OtherWrite tag(tags: &'a [TagRequest]) -> Vec<TagVersion>;
         OtherWrite invalidate(tag: &'a str) -> bool;
-        OtherWrite increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64;
-        Replace replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool;
-        Swap swap(request: SwapRequest<'a>) -> bool, changes std::iter::once(&request.key.to_owned());
-        OtherWrite touch_entry(key: &'a str, request: &'a TouchRequest) -> TouchOutcome;
+        OtherWrite touch(key: &'a str, request: &'a TouchRequest) -> TouchOutcome;
         OtherWrite take(key: &'a str, request: &'a TakeRequest) -> u128;
         OtherWrite delete(keys: &'a [String]) -> u64, changes keys.iter();
         OtherWrite delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64;
+    }
+
+    // Each entry has a fate of its own, here and in `swap`, as entries on different nodes have.
+    fn claim<'a>(&'a self, keys: &'a [&'a str], request: &'a ClaimRequest) -> BoxFuture<'a, Vec<Result<ClaimOutcome, Error>>> {
+        let claim = move |key| async move {
+            self.send(Op::Claim, self.inner.claim(slice::from_ref(key), request), None).await.unwrap_or_else(|why| vec![Err(why)])
+        };
+        let claims = join_all(keys.iter().map(claim));
+        Box::pin(async move { claims.await.into_iter().flatten().collect() })
+    }
+
+    fn swap<'a>(&'a self, requests: &'a [SwapRequest<'a>]) -> Reply<'a, Vec<usize>> {
+        let swap = move |(position, request): (usize, &'a SwapRequest<'a>)| async move {
+            let op = if request.new.bytes().is_some_and(|bytes| has_no_value(bytes)) { Op::PutPlaceholder } else { Op::Swap };
+            let conflicts = self.send(op, self.inner.swap(slice::from_ref(request)), None).await??;
+            #[cfg(test)]
+            self.faults.changed(std::iter::once(&request.key.to_owned()));
+            Ok((!conflicts.is_empty()).then_some(position))
+        };
+        let swaps = join_all(requests.iter().enumerate().map(swap));
+        Box::pin(async move { swaps.await.into_iter().filter_map(Result::transpose).collect() })
+    }
+
+    fn increment<'a>(&'a self, request: &'a IncrementRequest<'a>) -> Reply<'a, Option<i64>> {
+        // The store in memory refuses the other counters, and their swap has a fate.
+        let Counter::Bare = request.counter else { return self.inner.increment(request) };
+        Box::pin(async move { self.send(Op::OtherWrite, self.inner.increment(request), None).await? })
     }
 
     // It has no fate, so that the numbers of a test's requests do not depend on timing.
@@ -345,8 +371,13 @@ impl EntryStore for UnreliableStore {
         })
     }
 
+    #[cfg(not(test))]
+    fn track(&self, prefix: &str, listener: Arc<dyn InvalidationListener>) -> Option<Tracking> {
+        self.inner.track(prefix, listener)
+    }
+
     #[cfg(test)]
-    fn track(&self, _: &str, listener: Arc<dyn super::InvalidationListener>) -> Option<super::Tracking> {
+    fn track(&self, _: &str, listener: Arc<dyn InvalidationListener>) -> Option<Tracking> {
         Some(self.faults.track(listener))
     }
 }

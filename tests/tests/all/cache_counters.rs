@@ -36,9 +36,9 @@ async fn increment_by_script_agrees_with_the_swap_byte_for_byte() {
         // Returns whether the script did it.
         let mut agree = async |bytes: Bytes, by| {
             let entry = Entry { key: key.clone(), bytes };
-            store.set(&entry, None).await.unwrap();
+            store.set(std::slice::from_ref(&entry), None).await.unwrap();
             let swapped = (add_by_swap(&cache, by).await, store.get(&key).await);
-            store.set(&entry, None).await.unwrap();
+            store.set(std::slice::from_ref(&entry), None).await.unwrap();
             commands.restart().unwrap();
             assert_eq!((cache.increment("k", by, None).await, store.get(&key).await), swapped, "{entry:?} + {by}");
             commands.so_far().unwrap().of("get") == 1
@@ -80,9 +80,9 @@ async fn increment_with_tags_or_herd_agrees_with_the_swap_byte_for_byte() {
         // Returns whether the script did it. A swap gets the entry a second time.
         let mut agree = async |bytes: Bytes, by| {
             let entry = Entry { key: key.clone(), bytes };
-            store.set(&entry, None).await.unwrap();
+            store.set(std::slice::from_ref(&entry), None).await.unwrap();
             let swapped = (add_by_swap(&cache, by).await, store.get(&key).await);
-            store.set(&entry, None).await.unwrap();
+            store.set(std::slice::from_ref(&entry), None).await.unwrap();
             commands.restart().unwrap();
             let (sum, counted) = (cache.increment("k", by, None).await, commands.so_far().unwrap());
             assert_eq!((sum, store.get(&key).await), swapped, "{entry:?} + {by}");
@@ -199,7 +199,7 @@ async fn rate_limiter_waits_at_most_a_refill_after_the_clock_was_set_back() {
         let tomorrow = (store.now() + 86_400_000) * 1_000;
         let state =
             Entry { key: "cache:api:{}rate:3/200/3:k".to_owned(), bytes: [&tomorrow.to_le_bytes()[..], &[0; 4]].concat().into() };
-        store.set(&state, None).await.unwrap();
+        store.set(std::slice::from_ref(&state), None).await.unwrap();
         let refusal = if peeks { limiter.peek("k", 1).await } else { limiter.take("k", 1).await }.unwrap();
         assert_eq!((refusal.allowed, refusal.retry_after.as_millis(), refusal.full_after), (false, 67, refill));
         tokio::time::sleep(refusal.retry_after).await;

@@ -24,6 +24,7 @@ mod cache_tags;
 mod cbor_calls;
 mod clocks;
 mod connections;
+mod entry_calls;
 mod fuzz_corpus;
 mod harness;
 mod herd;

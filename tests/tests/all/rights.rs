@@ -7,7 +7,7 @@ use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd};
 use bellwether::error::Error;
 use bellwether::lock::{LockHandle, Locks, Quorum};
 use bellwether::names::Prefix;
-use bellwether::store::{Entry, Store, StoreBuilder};
+use bellwether::store::{Counter, IncrementRequest, Replacement, Store, StoreBuilder, SwapRequest};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
@@ -111,9 +111,11 @@ async fn all(url: &str) {
         let open = |store| caches(store).cache("pages").settings(settings.clone()).open().unwrap();
         cache(&open(one.clone()), &open(other.clone())).await;
     }
-    let entry = Entry { key: "shop:cache:numbers:a".to_owned(), bytes: "2".into() };
-    assert_eq!(one.increment(&entry.key, 1, None).await.unwrap(), 1);
-    assert!(other.replace(&entry, Some(&"1".into()), None).await.unwrap());
+    let key = "shop:cache:numbers:a";
+    assert_eq!(one.increment(&IncrementRequest { key, by: 1, counter: Counter::Bare, kept: None }).await.unwrap(), Some(1));
+    let new = Replacement::NewExpiry { bytes: &"2".into(), due: None, kept: None };
+    let swap = SwapRequest { key, seen: Some(&"1".into()), is_exact: true, new, if_held: None };
+    assert!(other.swap(&[swap]).await.unwrap().is_empty());
 }
 
 #[tokio::test]

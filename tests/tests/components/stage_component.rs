@@ -412,7 +412,7 @@ async fn cache_rejects_stage_output_that_is_not_cbor() {
         Envelope { compressed: true, serializer: StageId::CBOR, compressor: StageId::named("odd"), ..Envelope::default() };
     let put = async |payload: &[u8]| {
         let entry = Entry { key: "cache:pages:a".to_owned(), bytes: envelope.seal(payload).unwrap() };
-        store.set(&entry, None).await.unwrap();
+        store.set(std::slice::from_ref(&entry), None).await.unwrap();
     };
     put(b"echo \x07").await;
     assert_eq!(cache.get::<u8>("a").await.unwrap(), Some(7));

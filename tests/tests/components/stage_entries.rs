@@ -71,7 +71,7 @@ const FORMER: [(&[u8], &str); 2] = [
 async fn entries_of_former_programs_stay_readable_by_any_build() {
     let store = Arc::new(MemoryStore::new());
     for (bytes, value) in FORMER {
-        store.set(&Entry { key: KEY.to_owned(), bytes: Bytes::from_static(bytes) }, None).await.unwrap();
+        store.set(&[Entry { key: KEY.to_owned(), bytes: Bytes::from_static(bytes) }], None).await.unwrap();
         for component in [build(1), build(2).format("2")] {
             let cache = open(store.clone(), &component, CacheSettings::default());
             assert_eq!(cache.get::<String>("a").await.unwrap().as_deref(), Some(value));
@@ -88,7 +88,7 @@ const COMPRESSED: &[u8] = b"\x8bbwe\x04\x01\x00\x00\x00\x00Wk\xa0\xcb\x1d\xf6\xe
 async fn entries_of_0_1_4_are_read_through_a_stage_of_contract_0_1_0() {
     let (store, component) = (Arc::new(MemoryStore::new()), build(1).format("1"));
     for (key, bytes) in [(KEY, SERIALIZED), ("cache:pages:pages/z/0", COMPRESSED)] {
-        store.set(&Entry { key: key.to_owned(), bytes: Bytes::from_static(bytes) }, None).await.unwrap();
+        store.set(&[Entry { key: key.to_owned(), bytes: Bytes::from_static(bytes) }], None).await.unwrap();
     }
     assert_eq!(open(store.clone(), &component, CacheSettings::default()).get::<String>("a").await.unwrap().unwrap(), "frozen");
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, RwLock};
 
 use bellwether::config::Config;
 use bellwether::envelope::{EntryOrigin, StageId, key_id};
+use bellwether::store::ReadLimit;
 use bellwether::{Cache, Runtime};
 use bellwether_tests::Cluster;
 use serde_json::Value;
@@ -83,7 +84,7 @@ impl Platform {
     fn rewrite_with_a_kill(&self, script: &str) {
         let (runtime, _) = self.embed();
         let keys: Vec<_> = (0..200).map(|number| format!("live:shop:cache:sessions:{number}")).collect();
-        let sample = || self.tokio.block_on(runtime.store().get_many(&keys)).unwrap();
+        let sample = || self.tokio.block_on(runtime.store().get_many(&keys, ReadLimit::Whole)).unwrap();
         let before = sample();
         let mut rewrite = self.shell(".", &format!("exec {script}")).spawn().unwrap();
         until("the rewrite has begun", || sample() != before);
@@ -155,8 +156,8 @@ fn guides_change_the_key_and_the_format_of_a_cluster_in_use() {
     // The servers' own lists of keys, because `cache list` is under test too.
     let keys = platform.cluster.nodes().iter().flat_map(|node| node.command::<Vec<String>>(&["KEYS", "*"]).unwrap());
     let keys: Vec<_> = keys.collect();
-    for (key, stored) in keys.iter().zip(platform.tokio.block_on(runtime.store().get_many(&keys)).unwrap()) {
-        let (stored, is_page) = (stored.unwrap(), key.starts_with("live:cache:pages:"));
+    for (key, stored) in keys.iter().zip(platform.tokio.block_on(runtime.store().get_many(&keys, ReadLimit::Whole)).unwrap()) {
+        let (stored, is_page) = (stored.into_bytes().unwrap(), key.starts_with("live:cache:pages:"));
         assert_eq!(key_id(&stored).unwrap().to_string(), new_ids[usize::from(key.contains("clinic"))], "{key}");
         assert_eq!(EntryOrigin::at(&stored).unwrap().serializer, if is_page { StageId::CBOR } else { StageId::named("mine-2") });
     }

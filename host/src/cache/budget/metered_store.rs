@@ -3,28 +3,31 @@
 //! A request is one operation of [`EntryStore`](crate::store::EntryStore), such as a batch or a scan. The request that makes a
 //! claim also pays for its fill.
 
-use std::future::pending;
+use std::future::{pending, ready};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 
 use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
 use crate::clock::Millis;
-use crate::envelope::{Generation, Tag};
+use crate::envelope::Tag;
 use crate::error::Error;
 use crate::glob::Glob;
-use crate::store::browse::{Browse, ScanCallback};
+use crate::store::browse::{Browse, ScanCallback, ScannedEntry};
 use crate::store::sending::in_queue;
 use crate::store::{
-    AddRequest, ClaimOutcome, ClaimRequest, Entry, FillRequest, LockKeys, Reply, Store, SwapRequest, TagRequest, TagVersion,
-    TakeRequest, Token, TouchOutcome, TouchRequest, Ttl,
+    ClaimOutcome, ClaimRequest, Counter, DiscardRequest, Entry, FillRequest, IncrementRequest, ReadLimit, ReadOutcome, Reply,
+    Store, SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl,
 };
 
 /// The longest text of a number.
 pub(in crate::cache) const NUMBER: usize = 20;
+
+type Replies<'a, T> = BoxFuture<'a, Vec<Result<T, Error>>>;
 
 /// A store, and who pays for its use. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -113,73 +116,44 @@ impl MeteredStore {
     }
 
     metered! {
-        fn get(key: &'a str) -> Option<Bytes>, 0, |found| size(found);
-        fn get_many(keys: &'a [String]) -> Vec<Option<Bytes>>, 0, |found| size(found.iter().flatten());
-        fn get_within(keys: &'a [String], sizes: &'a [usize]) -> Vec<Result<Option<Bytes>, usize>>,
-            0, |found| size(found.iter().flatten().flatten());
-        fn set(entry: &'a Entry, expire: Option<Millis>) -> (), entry_size(entry), nothing;
-        fn set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
-        fn replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool, entry_size(entry), nothing;
-        fn swap(request: SwapRequest<'a>) -> bool, request.written_bytes(), nothing;
-        fn swap_if_held(request: SwapRequest<'a>, lock: &'a LockKeys, token: &'a Token) -> bool, request.written_bytes(), nothing;
-        fn swap_many(requests: &'a [SwapRequest<'a>]) -> Vec<bool>, requests.iter().map(SwapRequest::written_bytes).sum(), nothing;
-        fn get_starts(keys: &'a [String], max: usize) -> Vec<Option<Bytes>>, 0, |found| size(found.iter().flatten());
-        fn scan_keys(prefix: &'a str, hint: &'a Glob, pages: mpsc::Sender<Vec<String>>) -> (), 0, nothing;
-        fn touch_entry(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, 0, nothing;
-        // `Cache::maybe_writing` counts the bytes of these four.
+        fn get(key: &'a str) -> Option<Bytes>, 0, |found| found.as_ref().map_or(0, Bytes::len);
+        fn get_many(keys: &'a [String], limit: ReadLimit<'a>) -> Vec<ReadOutcome>, 0, |found| found.iter().map(sent_size).sum();
+        fn set(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
+        fn swap(requests: &'a [SwapRequest<'a>]) -> Vec<usize>, requests.iter().map(SwapRequest::written_bytes).sum(), nothing;
+        fn touch(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, 0, nothing;
+        // `Cache::maybe_writing` counts the bytes of these two, and of counters in envelopes.
         fn invalidate(tag: &'a str) -> bool, 0, nothing;
         fn take(key: &'a str, request: &'a TakeRequest) -> u128, 0, nothing;
-        fn add_to_counter(key: &'a str, request: &'a AddRequest) -> Option<i64>, 0, nothing;
-        fn add_to_claimable_counter(key: &'a str, request: &'a AddRequest, tags: &'a [Tag]) -> Option<i64>, 0, nothing;
-        fn claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome, 0, |outcome| unseen_size(outcome, request);
-        fn claim_within(key: &'a str, request: &'a ClaimRequest, max: usize) -> Result<ClaimOutcome, usize>,
-            0, |outcome| outcome.as_ref().map_or(0, |outcome| unseen_size(outcome, request));
-        fn left(key: &'a str) -> (Ttl, Vec<Tag>), 0, nothing;
-        fn ttl(key: &'a str) -> Ttl, 0, nothing;
-        fn discard(key: &'a str, seen: &'a Bytes) -> (), 0, nothing;
-        fn discard_if_invalidated(key: &'a str, seen: &'a Bytes, tag: &'a str, generation: Generation) -> (), 0, nothing;
+        fn increment(request: &'a IncrementRequest<'a>) -> Option<i64>,
+            if matches!(request.counter, Counter::Bare) { request.key.len() + NUMBER } else { 0 }, nothing;
+        fn ttl_and_tags(key: &'a str) -> (Ttl, Vec<Tag>), 0, nothing;
+        fn discard(request: DiscardRequest<'a>) -> (), 0, nothing;
         fn tag(tags: &'a [TagRequest]) -> Vec<TagVersion>, tags.iter().map(|tag| tag.key.len()).sum(), nothing;
         fn delete(keys: &'a [String]) -> u64, 0, nothing;
         fn delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64, 0, nothing;
-        fn browse(which: Browse<'a>, report: ScanCallback<'a>) -> (), 0, nothing;
-        fn increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64, key.len() + NUMBER, nothing;
+        fn scan(which: Browse<'a>, report: ScanCallback<'a>) -> (), 0, nothing;
     }
 
-    pub(in crate::cache) fn claim_missing<'a>(
-        &'a self,
-        keys: &'a [&'a str],
-        request: &'a ClaimRequest,
-        max: Option<usize>,
-    ) -> BoxFuture<'a, Vec<Result<Result<ClaimOutcome, usize>, Error>>> {
-        let Some(meter) = &self.meter else { return self.free.claim_missing(keys, request, max) };
-        Box::pin(async move {
-            let _turn = match meter.admit(self.takes_turns, self.is_prepaid, 0).await {
-                Ok(turn) => turn,
-                Err(refusal) => return vec![Err(refusal); keys.len()],
-            };
-            let replies = self.free.claim_missing(keys, request, max).await;
-            for reply in &replies {
-                meter.record(reply, |outcome| outcome.as_ref().map_or(0, |outcome| unseen_size(outcome, request)));
-            }
-            replies
-        })
+    /// A scan whose caller handles each batch at once.
+    pub(in crate::cache) async fn browse(
+        &self,
+        which: Browse<'_>,
+        report: &mut (dyn FnMut(Vec<ScannedEntry>) -> ControlFlow<()> + Send),
+    ) -> Result<(), Error> {
+        self.scan(which, &mut |batch| Box::pin(ready(report(batch)))).await
     }
 
-    pub(in crate::cache) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
+    pub(in crate::cache) fn claim<'a>(&'a self, keys: &'a [&'a str], request: &'a ClaimRequest) -> Replies<'a, ClaimOutcome> {
+        let Some(meter) = &self.meter else { return self.free.claim(keys, request) };
+        let admission = meter.admit(self.takes_turns, self.is_prepaid, 0);
+        meter.batch(admission, keys.len(), move || self.free.claim(keys, request), move |outcome| unseen_size(outcome, request))
+    }
+
+    pub(in crate::cache) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> Replies<'a, bool> {
         let Some(meter) = &self.meter else { return self.free.fill(requests) };
         let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());
         let written = requests.iter().map(|request| entry_size(&request.entry)).sum();
-        Box::pin(async move {
-            let _turn = match meter.admit(self.takes_turns, is_prepaid, written).await {
-                Ok(turn) => turn,
-                Err(refusal) => return vec![Err(refusal); requests.len()],
-            };
-            let replies = self.free.fill(requests).await;
-            for reply in &replies {
-                meter.record(reply, nothing);
-            }
-            replies
-        })
+        meter.batch(meter.admit(self.takes_turns, is_prepaid, written), requests.len(), move || self.free.fill(requests), nothing)
     }
 }
 
@@ -211,6 +185,27 @@ impl Meter {
         Ok(turn)
     }
 
+    /// Sends a request that has a reply for each of its `count` parts, once it is admitted.
+    fn batch<'a, T: Clone + Send + 'a>(
+        &'a self,
+        admission: impl Future<Output = Result<Option<Permit>, Error>> + Send + 'a,
+        count: usize,
+        send: impl FnOnce() -> Replies<'a, T> + Send + 'a,
+        read: impl Fn(&T) -> usize + Send + 'a,
+    ) -> Replies<'a, T> {
+        Box::pin(async move {
+            let _turn = match admission.await {
+                Ok(turn) => turn,
+                Err(refusal) => return vec![Err(refusal); count],
+            };
+            let replies = send().await;
+            for reply in &replies {
+                self.record(reply, &read);
+            }
+            replies
+        })
+    }
+
     fn record<T>(&self, reply: &Result<T, Error>, read: impl FnOnce(&T) -> usize) {
         match reply.as_ref().map(read) {
             Ok(bytes) if bytes > 0 => self.account.count_read(bytes as u64),
@@ -224,8 +219,8 @@ fn nothing<T>(_: &T) -> usize {
     0
 }
 
-fn size<'a>(found: impl IntoIterator<Item = &'a Bytes>) -> usize {
-    found.into_iter().map(Bytes::len).sum()
+fn sent_size(outcome: &ReadOutcome) -> usize {
+    if let ReadOutcome::Found(bytes) = outcome { bytes.len() } else { 0 }
 }
 
 fn entry_size(entry: &Entry) -> usize {

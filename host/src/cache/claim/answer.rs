@@ -182,7 +182,9 @@ impl Cache {
     async fn abandon(&self, answer: &Answer<'_>) -> Result<bool, Error> {
         match answer.claim {
             AnsweredClaim::OfLookup(lease, _) => lease.abandon(None).await,
-            AnsweredClaim::OfGet(pending) => self.inner.store.free.abandon(ClaimRelease::of(answer.key, pending.claim)).await,
+            AnsweredClaim::OfGet(pending) => {
+                self.inner.store.free.release_claim(ClaimRelease::of(answer.key, pending.claim)).await
+            }
             AnsweredClaim::None => Ok(false),
         }
     }

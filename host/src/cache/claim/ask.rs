@@ -17,7 +17,7 @@ use crate::cache::{Cache, Vacancy};
 use crate::envelope::Claim;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::store::sending::{pipelined, when_sent};
-use crate::store::{ClaimOutcome, ClaimRequest};
+use crate::store::{ClaimOutcome, ClaimRequest, DiscardRequest};
 
 /// A call that asks for claims.
 #[derive(Clone, Copy)]
@@ -141,7 +141,7 @@ impl Claimant<'_> {
             let mut lease = match self.ask_one(key, Question { largest, ..question }).await? {
                 ClaimReply::Claimed(lease) => lease,
                 ClaimReply::Hit(stored) if cache.is_invalidated(&stored).await? => {
-                    cache.inner.store.discard(key, &stored).await?;
+                    cache.inner.store.discard(DiscardRequest::of(key, &stored)).await?;
                     continue;
                 }
                 reply => return Ok(reply),
@@ -150,7 +150,7 @@ impl Claimant<'_> {
                 if !cache.is_invalidated(&stale.bytes).await? {
                     stale.bytes = reserved.keep_stale_of_claim(stale.bytes, question.seen)?;
                     lease.stale = Some(stale);
-                } else if !lease.store.free.prolong(lease.renewal(false)).await? {
+                } else if !lease.store.free.renew_claim(lease.renewal(false)).await? {
                     lease.end();
                     continue;
                 }
@@ -181,7 +181,7 @@ impl Claimant<'_> {
     /// One request with a new claim. Also returns the claims whose connection broke, with their positions.
     async fn request(self, keys: &[&str], question: Question<'_>) -> (Vec<Result<ClaimReply, Error>>, Vec<(usize, ClaimLease)>) {
         let mut lost = Vec::new();
-        let request = match self.new_request(question) {
+        let request = match self.new_request(question, keys.len()) {
             Ok(request) => request,
             Err(error) => return (keys.iter().map(|_| Err(error.clone())).collect(), lost),
         };
@@ -197,15 +197,15 @@ impl Claimant<'_> {
         let outcomes = when_sent(pin!(self.send(keys, question, &request)), || leases.iter().for_each(renew)).await;
         let replies = outcomes.into_iter().zip(leases).enumerate().map(|(position, (outcome, mut lease))| {
             let unclaimed = match outcome {
-                Ok(Ok(ClaimOutcome::Yours { stale })) => {
+                Ok(ClaimOutcome::Yours { stale }) => {
                     self.cache.warn_if_late(lease.read_reply(stale));
                     renew(&lease);
                     return Ok(ClaimReply::Claimed(lease));
                 }
-                Ok(Ok(ClaimOutcome::Hit(stored))) => Ok(ClaimReply::Hit(stored)),
-                Ok(Ok(ClaimOutcome::Busy { lease_left })) => Ok(ClaimReply::Busy(lease_left)),
-                Ok(Ok(ClaimOutcome::Absent)) => Ok(ClaimReply::Busy(Duration::ZERO)),
-                Ok(Err(_)) => Ok(ClaimReply::TooLarge),
+                Ok(ClaimOutcome::Hit(stored)) => Ok(ClaimReply::Hit(stored)),
+                Ok(ClaimOutcome::Busy { lease_left }) => Ok(ClaimReply::Busy(lease_left)),
+                Ok(ClaimOutcome::Absent) => Ok(ClaimReply::Busy(Duration::ZERO)),
+                Ok(ClaimOutcome::TooLarge(_)) => Ok(ClaimReply::TooLarge),
                 Err(error) if is_disconnected(&error) => {
                     lost.push((position, lease));
                     return Err(error);
@@ -219,31 +219,25 @@ impl Claimant<'_> {
         (replies.collect(), lost)
     }
 
-    fn new_request(self, Question { expected, seen, early, .. }: Question<'_>) -> Result<ClaimRequest, Error> {
+    fn new_request(
+        self,
+        Question { expected, seen, early, largest }: Question<'_>,
+        entries: usize,
+    ) -> Result<ClaimRequest, Error> {
         let (lease, cold) = (self.cache.inner.expiry.rules.lease(), expected != Expected::DueValue);
         if cold && Handle::try_current().is_err() {
             return Err(Invalid::NoRuntime.into());
         }
-        Ok(ClaimRequest { claim: Claim::random()?, lease, cold, early, seen: seen.cloned() })
+        let expects_missing = expected == Expected::Nothing || entries > 1;
+        Ok(ClaimRequest { claim: Claim::random()?, lease, cold, early, seen: seen.cloned(), largest, expects_missing })
     }
 
-    async fn send(
-        self,
-        keys: &[&str],
-        question: Question<'_>,
-        request: &ClaimRequest,
-    ) -> Vec<Result<Result<ClaimOutcome, usize>, Error>> {
-        let store = &self.cache.inner.store;
-        vec![match (keys, question.expected, question.largest) {
-            ([key], Expected::Unreadable, _) => {
-                let replaced = self.cache.put_placeholder(key, question.seen, request.claim, request.lease).await;
-                replaced
-                    .map(|is_replaced| Ok(if is_replaced { ClaimOutcome::Yours { stale: None } } else { ClaimOutcome::Absent }))
-            }
-            ([key], Expected::Anything | Expected::DueValue, Some(size)) => store.claim_within(key, request, size).await,
-            ([key], Expected::Anything | Expected::DueValue, None) => store.claim(key, request).await.map(Ok),
-            (_, _, size) => return store.claim_missing(keys, request, size).await,
-        }]
+    async fn send(self, keys: &[&str], question: Question<'_>, request: &ClaimRequest) -> Vec<Result<ClaimOutcome, Error>> {
+        let ([key], Expected::Unreadable) = (keys, question.expected) else {
+            return self.cache.inner.store.claim(keys, request).await;
+        };
+        let replaced = self.cache.put_placeholder(key, question.seen, request.claim, request.lease).await;
+        vec![replaced.map(|is_replaced| if is_replaced { ClaimOutcome::Yours { stale: None } } else { ClaimOutcome::Absent })]
     }
 }
 

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use crate::cache::Cache;
 use crate::envelope::{EntryHeader, Envelope, PayloadKind};
 use crate::error::Error;
+use crate::store::DiscardRequest;
 
 /// How long a notice is kept. This is short, because releases that do not know notices take one for a cached failure.
 pub(in crate::cache) const NOTICE_TIME: Duration = Duration::from_millis(250);
@@ -31,6 +32,6 @@ impl Cache {
     /// Removes a notice that was there before this caller came.
     pub(in crate::cache) async fn remove_notice(&self, key: &str, notice: Bytes) -> Result<(), Error> {
         sleep(READING_TIME).await;
-        self.inner.store.discard(key, &notice).await
+        self.inner.store.discard(DiscardRequest::of(key, &notice)).await
     }
 }

@@ -19,7 +19,7 @@ use crate::cache::faults::is_outage;
 use crate::clock::after;
 use crate::envelope::{CLAIMABLE_HEADER, EntryHeader, PayloadKind};
 use crate::error::Error;
-use crate::store::{Notification, Watch};
+use crate::store::{Notification, ReadLimit, ReadOutcome, Watch};
 use crate::util::backoff::{back_off, jittered, random};
 
 /// The longest pause between two polls, in case no notification comes: a plain set sends none.
@@ -152,16 +152,17 @@ impl Poller<'_> {
         }
         let end = after(Instant::now(), pause);
         self.subscribe().await;
-        let found = self.cache.inner.store.free.get_starts(&[self.place.key.to_string()], CLAIMABLE_HEADER).await;
+        let keys = [self.place.key.to_string()];
+        let found = self.cache.inner.store.free.get_many(&keys, ReadLimit::Start(CLAIMABLE_HEADER)).await;
         let is_claimed = |header: &EntryHeader| header.holds == PayloadKind::Nothing && header.is_leased();
         match found.as_deref() {
-            Ok([None]) => tokio::select! {
+            Ok([ReadOutcome::Absent]) => tokio::select! {
                 biased;
                 _ = self.next_event() => {}
                 () = sleep_until(end) => return PollRequest::AfterPause,
             },
             // This read replaces the poll, which could meet the end of the claim and take the next one out of turn.
-            Ok([Some(start)]) if let Some(header) = EntryHeader::read(start).filter(is_claimed) => {
+            Ok([ReadOutcome::Found(start)]) if let Some(header) = EntryHeader::read(start).filter(is_claimed) => {
                 self.place.change(|record| {
                     record.flight.polls += 1;
                     record.rotation.saw(header.claim);

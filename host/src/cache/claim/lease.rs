@@ -258,11 +258,11 @@ impl OwnedClaim {
             // A renewal makes a stale value last longer, and the reply with that value's end is still unread.
             if self.may_be_stale
                 && renewal.reply == Reply::Unknown
-                && let (asked, Ttl::Remaining(left)) = (Instant::now(), store.ttl(key).await?)
+                && let (asked, Ttl::Remaining(left)) = (Instant::now(), store.ttl_and_tags(key).await?.0)
             {
                 self.change(|term| _ = term.stale_until.get_or_insert(after(asked, left)));
             }
-            store.prolong(self.renewal(renewal.serves_stale)).await
+            store.renew_claim(self.renewal(renewal.serves_stale)).await
         };
         let found = found.await;
         if found != Ok(true) {
@@ -283,7 +283,7 @@ impl OwnedClaim {
 
     async fn abandon_at(&self, store: &dyn Store, pause: Option<Millis>) -> Result<bool, Error> {
         let left = lock(&self.state).0.stale_until.map(|end| end.saturating_duration_since(Instant::now()));
-        store.abandon(ClaimRelease { key: &self.key, claim: self.claim, rest: pause, left }).await
+        store.release_claim(ClaimRelease { key: &self.key, claim: self.claim, rest: pause, left }).await
     }
 
     /// Releases the claim. `reply` is what was known of the claim's own request.

@@ -255,7 +255,7 @@ impl Vacancy {
     async fn is_current(&self, tags: &[String]) -> Result<bool, Error> {
         let Some(lease) = &self.lease else { return Ok(false) };
         Ok(self.cache.tags_if_unchanged(tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
-            && self.cache.inner.store.free.prolong(lease.renewal(lease.serves_stale())).await?)
+            && self.cache.inner.store.free.renew_claim(lease.renewal(lease.serves_stale())).await?)
     }
 
     /// Gives the value to the callers in this process that wait for it while the store is unavailable.

@@ -22,7 +22,7 @@ use crate::envelope::Stamp;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::glob::Glob;
 use crate::names::is_entry;
-use crate::store::{Replacement, SwapRequest};
+use crate::store::{ReadLimit, ReadOutcome, Replacement, SwapRequest};
 use crate::util::backoff::{conflict_pause, random};
 use crate::util::lock;
 
@@ -240,8 +240,8 @@ impl Rewrite {
     }
 
     async fn convert_large(&self, attempt: &mut Attempt, (keys, caches): Page) -> Result<(), Error> {
-        for ((stored, key), cache) in self.store.get_many(&keys).await?.into_iter().zip(keys).zip(caches) {
-            if let Some(stored) = stored {
+        for ((stored, key), cache) in self.store.get_many(&keys, ReadLimit::Whole).await?.into_iter().zip(keys).zip(caches) {
+            if let ReadOutcome::Found(stored) = stored {
                 self.convert(attempt, SeenEntry { key, cache, stamp: Stamp::of(&stored) }, stored).await?;
             }
         }
@@ -282,17 +282,17 @@ impl Rewrite {
     async fn write(&self, attempt: &mut Attempt) -> Result<(), Error> {
         let swaps = std::mem::take(&mut attempt.swaps);
         attempt.swap_bytes = 0;
-        let swapped = if self.options.dry_run || swaps.is_empty() {
-            vec![true; swaps.len()]
+        let conflicts = if self.options.dry_run || swaps.is_empty() {
+            Vec::new()
         } else {
-            self.store.swap_many(&swaps.iter().map(Swap::request).collect::<Vec<_>>()).await?
+            self.store.swap(&swaps.iter().map(Swap::request).collect::<Vec<_>>()).await?
         };
-        for (Swap { entry, finding, .. }, is_swapped) in swaps.into_iter().zip(swapped) {
-            if is_swapped {
+        for (position, Swap { entry, finding, .. }) in swaps.into_iter().enumerate() {
+            if conflicts.contains(&position) {
+                attempt.conflicts.push(entry);
+            } else {
                 attempt.rewritten += 1;
                 self.record(entry, if finding.why.is_some() { RewriteAction::KeyOnly } else { RewriteAction::Rewrite }, finding);
-            } else {
-                attempt.conflicts.push(entry);
             }
         }
         Ok(())
@@ -327,6 +327,12 @@ impl Rewrite {
 
 impl Swap {
     fn request(&self) -> SwapRequest<'_> {
-        SwapRequest { key: &self.entry.key, seen: Some(&self.seen), is_exact: true, new: Replacement::SameExpiry(&self.new) }
+        SwapRequest {
+            key: &self.entry.key,
+            seen: Some(&self.seen),
+            is_exact: true,
+            new: Replacement::SameExpiry(&self.new),
+            if_held: None,
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::future::ready;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +17,8 @@ use crate::envelope::{Stamp, payload_range};
 use crate::error::Error;
 use crate::glob::Glob;
 use crate::names::{CACHES, Prefix, entry_prefix};
+use crate::store::browse::{Browse, ScannedEntry};
+use crate::store::{ReadLimit, ReadOutcome};
 
 /// The server works on one page while this process works on another, and further ones are on their way.
 const PAGES_AT_ONCE: usize = 4;
@@ -81,12 +84,19 @@ impl<'a, C: Send + 'a> Scan<'a, C> {
         F: Future<Output = Result<T, Error>> + Send + 'a,
     {
         let Self { store, prefix, hint, mut cache_of } = self;
-        let (sender, mut receiver) = mpsc::channel::<Vec<String>>(1);
-        let pages = stream::poll_fn(move |context| receiver.poll_recv(context)).filter_map(move |keys| {
-            let page: Page<C> = keys.into_iter().filter_map(|key| cache_of(&key).map(|cache| (key, cache))).collect();
+        let (sender, mut receiver) = mpsc::channel::<Vec<ScannedEntry>>(1);
+        let pages = stream::poll_fn(move |context| receiver.poll_recv(context)).filter_map(move |batch| {
+            let page: Page<C> =
+                batch.into_iter().filter_map(|ScannedEntry { key, .. }| cache_of(&key).map(|cache| (key, cache))).collect();
             ready((!page.0.is_empty()).then_some(page))
         });
-        let failure = async move { store.scan_keys(prefix, &hint, sender).await.err().map(Err) };
+        let mut send = move |batch: Vec<ScannedEntry>| {
+            let sender = sender.clone();
+            async move { sender.send(batch).await.map_or(ControlFlow::Break(()), ControlFlow::Continue) }.boxed()
+        };
+        let failure = async move {
+            store.scan(Browse { prefix, hint: &hint, chosen: &|_| true, closely: 0 }, &mut send).await.err().map(Err)
+        };
         stream::select(pages.map(work).buffer_unordered(PAGES_AT_ONCE), failure.into_stream().filter_map(ready)).boxed()
     }
 }
@@ -94,12 +104,13 @@ impl<'a, C: Send + 'a> Scan<'a, C> {
 /// Reads `size` bytes of each entry, and more of those whose header is longer. `None` for one that is gone.
 pub(super) async fn read_heads(store: &MeteredStore, keys: &[String], size: usize) -> Result<Vec<Option<Head>>, Error> {
     let store = store.untouching();
-    let head = |start: Option<Bytes>, asked: usize| {
-        let bytes = start?;
+    let head = |start: ReadOutcome, asked: usize| {
+        let bytes = start.into_bytes()?;
         let stated = payload_range(&bytes).filter(|_| bytes.len() == asked).map_or(0, |payload| payload.end);
         Some(Head { stamp: Stamp::of(&bytes), size: stated.max(bytes.len()), bytes })
     };
-    let mut heads: Vec<_> = store.get_starts(keys, size).await?.into_iter().map(|start| head(start, size)).collect();
+    let mut heads: Vec<_> =
+        store.get_many(keys, ReadLimit::Start(size)).await?.into_iter().map(|start| head(start, size)).collect();
     let (mut long, mut unmeasured): ((Vec<_>, Vec<_>), (Vec<_>, Vec<_>)) = Default::default();
     for (key, found) in keys.iter().zip(&mut heads) {
         match found.as_ref().filter(|it| it.bytes.len() == size).map(|it| payload_range(&it.bytes)) {
@@ -109,13 +120,14 @@ pub(super) async fn read_heads(store: &MeteredStore, keys: &[String], size: usiz
         }
     }
     if let (keys @ [_, ..], places) = (&long.0[..], long.1) {
-        for (start, place) in store.get_starts(keys, WHOLE_HEADER).await?.into_iter().zip(places) {
+        for (start, place) in store.get_many(keys, ReadLimit::Start(WHOLE_HEADER)).await?.into_iter().zip(places) {
             *place = head(start, WHOLE_HEADER);
         }
     }
     if let (keys @ [_, ..], places) = (&unmeasured.0[..], unmeasured.1) {
-        for (too_large, place) in store.get_within(keys, &vec![0; keys.len()]).await?.into_iter().zip(places) {
-            *place = place.take().zip(too_large.err()).map(|(head, size)| Head { size, ..head });
+        for (found, place) in store.get_many(keys, ReadLimit::Within(&vec![0; keys.len()])).await?.into_iter().zip(places) {
+            let size = if let ReadOutcome::TooLarge(size) = found { Some(size) } else { None };
+            *place = place.take().zip(size).map(|(head, size)| Head { size, ..head });
         }
     }
     Ok(heads)

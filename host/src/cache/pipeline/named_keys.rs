@@ -173,7 +173,7 @@ mod tests {
         let store = Arc::new(MemoryStore::new());
         let envelope = Envelope { serializer: StageId::CBOR, compressor: StageId::ZLIB, ..Envelope::default() };
         let entry = Entry { key: "cache:pages:home".to_owned(), bytes: envelope.seal(b"\x07").unwrap() };
-        store.set(&entry, None).await.unwrap();
+        store.set(std::slice::from_ref(&entry), None).await.unwrap();
         for key in ["Home", "home"] {
             assert_eq!(with_identity(&store).get(key).await.unwrap(), Some(7));
         }

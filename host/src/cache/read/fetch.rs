@@ -16,6 +16,7 @@ use crate::cache::tags::{InvalidatedEntry, TagStates};
 use crate::cache::{CHUNK_ENTRIES, Cache};
 use crate::envelope::{EntryHeader, is_tagged, tags};
 use crate::error::Error;
+use crate::store::{ReadLimit, ReadOutcome};
 use crate::util::backoff::random;
 
 /// What the store has under a key.
@@ -97,11 +98,11 @@ impl Cache {
             return Ok((self.fetch_reserved(key, reserved).await?, None));
         };
         // Both are one round trip. The value does not depend on its lifetime, which a server that pauses writes does not tell.
-        let ttl = async { Ok(self.inner.store.prepaid().ttl(key).await.ok()) };
+        let ttl = async { Ok(self.inner.store.prepaid().ttl_and_tags(key).await.ok()) };
         // Boxed, so that reads without a near cache do not reserve room for this future.
         let (stored, ttl) = Box::pin(try_join(self.fetch_reserved(key, reserved), ttl)).await?;
         let fresh = stored.as_deref().and_then(|stored| self.copyable_for(stored));
-        Ok((stored, fresh.and_then(|fresh| CopyLifetime::new(token, fresh, ttl?))))
+        Ok((stored, fresh.and_then(|fresh| CopyLifetime::new(token, fresh, ttl?.0))))
     }
 
     /// Reads entries, each with its own result. Also returns the memory for them and for their values.
@@ -135,7 +136,7 @@ impl Cache {
                 && let Some(fresh) = self.copyable_for(stored)
             {
                 requests.push(async move {
-                    *lifetime = prepaid.ttl(key).await.ok().and_then(|ttl| CopyLifetime::new(token, fresh, ttl));
+                    *lifetime = prepaid.ttl_and_tags(key).await.ok().and_then(|(ttl, _)| CopyLifetime::new(token, fresh, ttl));
                 });
             }
         }
@@ -168,7 +169,7 @@ impl Cache {
             return Ok(stored);
         }
         let found = Box::pin(self.fetch_within_memory(&[key.to_owned()], reserved, true)).await?;
-        Ok(found.and_then(|mut found| found.pop().flatten()))
+        Ok(found.and_then(|mut found| found.pop()?.into_bytes()))
     }
 
     /// Reads entries without checking their tags. One error fails all.
@@ -178,15 +179,15 @@ impl Cache {
         } else if reserved.is_limited() {
             self.fetch_within_memory(keys, reserved, fetch.waits_for_memory).await?
         } else {
-            Some(self.inner.store.get_many(keys).await?)
+            Some(self.inner.store.get_many(keys, ReadLimit::Whole).await?)
         };
-        Ok(found.map_or_else(|| vec![Fetched::NoRoom; keys.len()], |found| found.into_iter().map(Fetched::of).collect()))
+        Ok(found.map_or_else(|| vec![Fetched::NoRoom; keys.len()], |found| found.into_iter().map(Fetched::read).collect()))
     }
 
     /// Reads the entries that are not the cause of `error`. A node that is down, or a key of another program, concerns only some.
     async fn fetch_usable(&self, keys: &[String], fetch: Fetch<'_>, reserved: &mut Reservation, error: Error) -> Vec<Fetched> {
         let store = self.inner.store.prepaid();
-        let probes: Vec<_> = keys.chunks(1).map(|key| store.get_within(key, &[0])).collect();
+        let probes: Vec<_> = keys.chunks(1).map(|key| store.get_many(key, ReadLimit::Within(&[0]))).collect();
         let probes = join_all(probes).await;
         let usable: Vec<_> = keys.iter().zip(&probes).filter(|(_, probe)| probe.is_ok()).map(|(key, _)| key.clone()).collect();
         let found = if usable.is_empty() { Ok(Vec::new()) } else { self.fetch_together(&usable, fetch, reserved).await };
@@ -205,15 +206,18 @@ impl Cache {
         let (store, sizes) = (&self.inner.store, vec![size; keys.len()]);
         // A tenant with a quota of requests pays for each get.
         let each = if store.account().is_some_and(Account::limits_requests) { 1 } else { keys.len().max(1) };
-        let requests: Vec<_> =
-            keys.chunks(each).zip(sizes.chunks(each)).map(|(keys, sizes)| store.get_within(keys, sizes)).collect();
+        let requests: Vec<_> = keys
+            .chunks(each)
+            .zip(sizes.chunks(each))
+            .map(|(keys, sizes)| store.get_many(keys, ReadLimit::Within(sizes)))
+            .collect();
         let mut fetched = Vec::with_capacity(keys.len());
         for reply in join_all(requests).await {
             match reply {
                 Ok(found) => fetched.extend(found.into_iter().map(|found| match found {
                     // Without an envelope an entry can be empty, which a read of limited size cannot tell from a missing one.
-                    Ok(found) if found.is_some() || self.has_envelope() => Fetched::of(found),
-                    _ => Fetched::NoRoom,
+                    ReadOutcome::Absent if !self.has_envelope() => Fetched::NoRoom,
+                    found => Fetched::read(found),
                 })),
                 Err(error) => fetched.extend(std::iter::repeat_n(Fetched::Failed(error), each)),
             }
@@ -227,7 +231,7 @@ impl Cache {
         keys: &[String],
         reserved: &mut Reservation,
         waits: bool,
-    ) -> Result<Option<Vec<Option<Bytes>>>, Error> {
+    ) -> Result<Option<Vec<ReadOutcome>>, Error> {
         let limits = self.inner.pipeline.limits;
         // The decoder stops at the first value beyond the limit of a call.
         let most_values = limits.batch_bytes.saturating_add(limits.value_bytes);
@@ -246,16 +250,18 @@ impl Cache {
                 reserved.reserve(needed).await;
             }
             let requests = keys.chunks(CHUNK_ENTRIES).zip(sizes.chunks(CHUNK_ENTRIES));
-            let requests = requests.map(|(keys, sizes)| self.fetch_some(keys, (!whole).then_some(sizes)));
+            let requests = requests.map(|(keys, sizes)| {
+                self.inner.store.get_many(keys, if whole { ReadLimit::Whole } else { ReadLimit::Within(sizes) })
+            });
             let found = reserved.while_reading(if whole { 0 } else { needed }, try_join_all(requests)).await;
             let found: Vec<_> = found?.into_iter().flatten().collect();
             let (mut stored, mut complete) = (0_usize, true);
             values = 0;
             for (found, size) in found.iter().zip(&mut sizes) {
                 let (bytes, value) = match found {
-                    Ok(None) => continue,
-                    Ok(Some(bytes)) => (bytes.len(), self.largest_value(bytes)),
-                    Err(actual) => {
+                    ReadOutcome::Absent => continue,
+                    ReadOutcome::Found(bytes) => (bytes.len(), self.largest_value(bytes)),
+                    ReadOutcome::TooLarge(actual) => {
                         complete = false;
                         *size = *actual;
                         (*actual, limits.value_bytes)
@@ -267,16 +273,8 @@ impl Cache {
             let needed = stored.saturating_add(values);
             if complete && reserved.try_reserve(needed) {
                 reserved.shrink(needed);
-                return Ok(Some(found.into_iter().map(|found| found.ok().flatten()).collect()));
+                return Ok(Some(found));
             }
-        }
-    }
-
-    /// Reads some entries, or the sizes of those that are larger than their part of `sizes`.
-    async fn fetch_some(&self, keys: &[String], sizes: Option<&[usize]>) -> Result<Vec<Result<Option<Bytes>, usize>>, Error> {
-        match sizes {
-            Some(sizes) => self.inner.store.get_within(keys, sizes).await,
-            None => Ok(self.inner.store.get_many(keys).await?.into_iter().map(Ok).collect()),
         }
     }
 
@@ -308,6 +306,10 @@ impl Cache {
 impl Fetched {
     pub(super) fn of(stored: Option<Bytes>) -> Self {
         stored.map_or(Self::Missing, |stored| Self::Entry(stored, None))
+    }
+
+    fn read(outcome: ReadOutcome) -> Self {
+        if let ReadOutcome::TooLarge(_) = outcome { Self::NoRoom } else { Self::of(outcome.into_bytes()) }
     }
 
     fn has_tags(&self) -> bool {

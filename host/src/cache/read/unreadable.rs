@@ -10,7 +10,7 @@ use crate::cache::claim::lease::ClaimLease;
 use crate::clock::{MAX_TIME, Millis};
 use crate::envelope::{Claim, EntryHeader, EntryOrigin, Envelope, StageId};
 use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
-use crate::store::Entry;
+use crate::store::{Replacement, SwapRequest};
 
 /// The longest lease that is taken from a damaged entry. Its header can be damaged too, and show a claim that nobody has.
 const LONGEST_DOUBTFUL_LEASE: Duration = Duration::from_mins(5);
@@ -50,8 +50,8 @@ impl Cache {
         claim: Claim,
         lease: Millis,
     ) -> Result<bool, Error> {
-        let placeholder = Entry { key: key.to_owned(), bytes: Envelope::vacant(claim).seal(&[])? };
-        self.inner.store.replace(&placeholder, seen, Some(lease)).await
+        let new = Replacement::NewExpiry { bytes: &Envelope::vacant(claim).seal(&[])?, due: None, kept: Some(lease) };
+        Ok(self.inner.store.swap(&[SwapRequest { key, seen, is_exact: true, new, if_held: None }]).await?.is_empty())
     }
 }
 

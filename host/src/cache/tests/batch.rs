@@ -205,7 +205,7 @@ async fn batch_replaces_unreadable_entries() {
     let (cache, source) = (cache(), Source::default());
     cache.set("a", &1, None).await.unwrap();
     let damaged = Entry { key: cache.entry_key("b").await.unwrap(), bytes: "no envelope".into() };
-    cache.inner.store.set(&damaged, None).await.unwrap();
+    cache.inner.store.set(std::slice::from_ref(&damaged), None).await.unwrap();
     for _ in 0..2 {
         assert_eq!(source.get(&cache, "abc").await.unwrap(), "ABC");
     }

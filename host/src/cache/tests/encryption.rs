@@ -31,7 +31,7 @@ async fn stored(caches: &Caches) -> Bytes {
 }
 
 async fn put(caches: &Caches, key: &str, bytes: impl Into<Bytes>) {
-    caches.store.set(&Entry { key: key.to_owned(), bytes: bytes.into() }, None).await.unwrap();
+    caches.store.set(&[Entry { key: key.to_owned(), bytes: bytes.into() }], None).await.unwrap();
 }
 
 #[tokio::test]

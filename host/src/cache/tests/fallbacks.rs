@@ -42,7 +42,7 @@ pub(super) fn count(recorder: &TestRecorder, kind: &str) -> u64 {
 }
 
 async fn put(store: &UnreliableStore, bytes: impl Into<Bytes>) {
-    store.set(&Entry { key: KEY.into(), bytes: bytes.into() }, None).await.unwrap();
+    store.set(&[Entry { key: KEY.into(), bytes: bytes.into() }], None).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,7 +251,7 @@ async fn damaged_entry_does_not_pass_a_long_lease_to_its_placeholder() {
     assert_eq!(cache.get::<u8>("a").await, Ok(None));
     let mut damaged = cache.inner.store.get(KEY).await.unwrap().unwrap().to_vec();
     *damaged.last_mut().unwrap() ^= 1;
-    cache.inner.store.set(&Entry { key: KEY.into(), bytes: damaged.into() }, None).await.unwrap();
+    cache.inner.store.set(&[Entry { key: KEY.into(), bytes: damaged.into() }], None).await.unwrap();
     assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Busy)));
     sleep(301 * SECOND).await;
     assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Vacant(_))));
@@ -262,7 +262,7 @@ async fn empty_entry_is_replaced_by_a_guest_that_is_short_of_memory() {
     let cache = Caches::new(store()).for_guest(1 << 20).cache("pages").compressor("none").open().unwrap();
     cache.set("large", &"x".repeat(200_000), None).await.unwrap();
     let _keeps_memory = cache.guest_lookup("large", Duration::ZERO).await.unwrap();
-    cache.inner.store.set(&Entry { key: KEY.into(), bytes: Bytes::new() }, None).await.unwrap();
+    cache.inner.store.set(&[Entry { key: KEY.into(), bytes: Bytes::new() }], None).await.unwrap();
     let found = tokio::time::timeout(20 * SECOND, cache.guest_lookup("a", Duration::ZERO)).await;
     assert!(matches!(found, Ok(Ok(Found::Vacant(_)))), "{found:?}");
 }

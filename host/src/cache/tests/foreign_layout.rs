@@ -29,7 +29,7 @@ async fn foreign_layout_lists_and_clears_only_its_own_keys() {
     let caches = Caches::new(store.clone()).with_settings("users", layout(&["user:", "c"])).unwrap();
     let (users, pages) = (bare(&caches).open().unwrap(), caches.cache("pages").open().unwrap());
     pages.set("a", &1, None).await.unwrap();
-    store.set(&Entry { key: "other".into(), bytes: "1".into() }, None).await.unwrap();
+    store.set(&[Entry { key: "other".into(), bytes: "1".into() }], None).await.unwrap();
     for key in ["user:1%41", "user:2", "cart"] {
         users.set(key, &1, None).await.unwrap();
     }

@@ -115,7 +115,7 @@ async fn foreign_bare_payloads_are_limited_and_at_worst_an_error() {
     let limits = CacheLimits { value_bytes: 1_000, ..CacheLimits::default() };
     let caches = Caches::new(store.clone()).with_defaults(CacheSettings::default().limits(limits)).unwrap();
     let stage = async |serializer, compressor, bytes: &[u8]| {
-        store.set(&Entry { key: "cache:pages:a".to_owned(), bytes: Bytes::copy_from_slice(bytes) }, None).await.unwrap();
+        store.set(&[Entry { key: "cache:pages:a".to_owned(), bytes: Bytes::copy_from_slice(bytes) }], None).await.unwrap();
         caches.cache("pages").settings(plain(serializer, compressor)).open().unwrap().get_cbor("a", None).await
     };
     for (serializer, bytes) in [("json", &b""[..]), ("json", b"{"), ("json", b"NaN"), ("json", b"\xff"), ("json", &[b'['; 900])] {

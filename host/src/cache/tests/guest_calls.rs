@@ -32,7 +32,7 @@ async fn joined_gets_have_their_own_errors_and_defer_large_and_stale_values() {
     cache.set("a", &1, None).await.unwrap();
     cache.set("s", &1, Some(SECOND)).await.unwrap();
     cache.set("l", &"x".repeat(20_000), None).await.unwrap();
-    cache.inner.store.set(&Entry { key: cache.entry_key("c").await.unwrap(), bytes: "damaged".into() }, None).await.unwrap();
+    cache.inner.store.set(&[Entry { key: cache.entry_key("c").await.unwrap(), bytes: "damaged".into() }], None).await.unwrap();
     sleep(2 * SECOND).await;
     assert_eq!(get(&cache, "acnslsa", true).await, "hemdddh");
     assert!(contract::get(&cache, &["s", "c"], GetOptions::default()).await.is_err());

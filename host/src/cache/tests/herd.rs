@@ -188,7 +188,7 @@ async fn failed_get_many_leaves_its_claims_to_the_next_reader() {
     for failing in ["damaged", "large", "text"] {
         one.set("a", &1, None).await.unwrap();
         pass(10 * SECOND).await;
-        store.set(&Entry { key: damaged.clone(), bytes: "?".into() }, None).await.unwrap();
+        store.set(&[Entry { key: damaged.clone(), bytes: "?".into() }], None).await.unwrap();
         one.set("large", &vec![7; 99], None).await.unwrap();
         one.set("text", "no number", None).await.unwrap();
         let error = one.get_many::<u8, _>(["a", failing]).await.unwrap_err();

@@ -148,7 +148,7 @@ async fn rewrite_vouches_for_no_entry_that_its_cache_refuses() {
     open(&plain.with_keyring(&Keyring::new(key(1)))).set("k", &1, None).await.unwrap();
     let whole = plain.store.get("cache:c:k").await.unwrap().unwrap();
     for size in 1..=whole.len() {
-        plain.store.set(&Entry { key: format!("cache:c:{size}"), bytes: whole.slice(..size) }, None).await.unwrap();
+        plain.store.set(&[Entry { key: format!("cache:c:{size}"), bytes: whole.slice(..size) }], None).await.unwrap();
     }
     let inventory = plain.with_keyring(&Keyring::new(KeySet::new(key(2)).reads(key(1)))).inventory();
     assert_eq!(rewrite(&inventory, RewriteOptions::default()).await, (1, whole.len() as u64 + 1));

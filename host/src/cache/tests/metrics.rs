@@ -78,7 +78,7 @@ async fn metrics_count_errors_by_stage() {
     open("cbor", "none").get::<u8>("a").await.unwrap_err();
     let envelope = Envelope { compressed: true, serializer: StageId::CBOR, compressor: StageId::ZLIB, ..Envelope::default() };
     let entry = Entry { key: "cache:pages:a".to_owned(), bytes: envelope.seal(b"no zlib").unwrap() };
-    store.set(&entry, None).await.unwrap();
+    store.set(std::slice::from_ref(&entry), None).await.unwrap();
     open("cbor", "zlib").get::<u8>("a").await.unwrap_err();
     let metrics = recorder.all();
     for stage in ["serializer", "caller", "corrupt", "compressor"] {

@@ -100,16 +100,16 @@ async fn tag_generation_outlives_its_entries_and_restores_none_if_lost() {
     let tagged = cache.with_tags(["x"]).unwrap();
     let key = tag_key(&cache.inner.pipeline.key_prefix, "x");
     tagged.set("a", &1, Some(10 * SECOND)).await.unwrap();
-    assert_eq!(store.ttl(&key).await.unwrap(), Ttl::Remaining(20 * SECOND), "longer than needed");
+    assert_eq!(store.ttl_and_tags(&key).await.unwrap().0, Ttl::Remaining(20 * SECOND), "longer than needed");
     tokio::time::advance(5 * SECOND).await;
     tagged.set("b", &2, Some(10 * SECOND)).await.unwrap();
-    assert_eq!(store.ttl(&key).await.unwrap(), Ttl::Remaining(15 * SECOND), "long enough");
+    assert_eq!(store.ttl_and_tags(&key).await.unwrap().0, Ttl::Remaining(15 * SECOND), "long enough");
     tagged.set("c", &3, Some(60 * SECOND)).await.unwrap();
-    assert_eq!(store.ttl(&key).await.unwrap(), Ttl::Remaining(120 * SECOND));
+    assert_eq!(store.ttl_and_tags(&key).await.unwrap().0, Ttl::Remaining(120 * SECOND));
     tagged.set("d", &4, None).await.unwrap();
-    assert_eq!(store.ttl(&key).await.unwrap(), Ttl::Persistent);
+    assert_eq!(store.ttl_and_tags(&key).await.unwrap().0, Ttl::Persistent);
     tagged.set("e", &5, Some(SECOND)).await.unwrap();
-    assert_eq!(store.ttl(&key).await.unwrap(), Ttl::Persistent);
+    assert_eq!(store.ttl_and_tags(&key).await.unwrap().0, Ttl::Persistent);
     let keys = ["a", "c", "d"];
     assert_eq!(cache.get_many::<u8, _>(keys).await.unwrap(), [1, 3, 4].map(Some));
     assert_eq!(store.delete(&[key]).await.unwrap(), 1, "evicted");
@@ -382,7 +382,7 @@ async fn corrupt_tags_are_an_error() {
     let mut stored = store.get(&key).await.unwrap().unwrap().to_vec();
     // The length of the tag.
     stored[52] = 200;
-    store.set(&Entry { key, bytes: stored.into() }, None).await.unwrap();
+    store.set(&[Entry { key, bytes: stored.into() }], None).await.unwrap();
     assert!(matches!(cache.get::<u8>("a").await, Err(Error::Corrupt(Corrupt::Checksum { .. }))));
     let tag = tag_key(&cache.inner.pipeline.key_prefix, "x");
     assert!(TagState::read(&store.get(&tag).await.unwrap().unwrap()).generation.is_some());

@@ -99,8 +99,17 @@ async fn tenant_requests_take_turns_except_in_an_outage() {
     assert!(reads(10).await.iter().all(Result::is_ok));
     assert_eq!(began.elapsed().as_secs(), 10);
     store.fail(Op::Claim, Fault::RequestLost, 1);
-    let request = ClaimRequest { claim: Claim::random().unwrap(), lease: Millis::seconds(10), cold: true, early: 0, seen: None };
-    let (_, failed, _) = tokio::join!(reads(1), cache.inner.store.claim("other", &request), reads(10));
+    let request = ClaimRequest {
+        claim: Claim::random().unwrap(),
+        lease: Millis::seconds(10),
+        cold: true,
+        early: 0,
+        seen: None,
+        largest: None,
+        expects_missing: false,
+    };
+    let (_, mut replies, _) = tokio::join!(reads(1), cache.inner.store.claim(&["other"], &request), reads(10));
+    let failed = replies.remove(0);
     assert!(failed.is_err());
     assert_eq!(began.elapsed().as_secs(), 12);
 }

@@ -239,7 +239,7 @@ async fn update_ignores_and_ends_near_copies() {
     cache.set_many([("k", 1), ("other", 5)], None).await.unwrap();
     assert_eq!(cache.get("k").await, Ok(Some(1)));
     let bytes = store.get("cache:sales:other").await.unwrap().unwrap();
-    store.inner.set(&Entry { key: "cache:sales:k".to_owned(), bytes }, None).await.unwrap();
+    store.inner.set(&[Entry { key: "cache:sales:k".to_owned(), bytes }], None).await.unwrap();
     assert_eq!(cache.get("k").await, Ok(Some(1)));
     assert_eq!((cache.increment("k", 1, None).await, cache.get("k").await), (Ok(6), Ok(Some(6))));
 }

@@ -1,11 +1,9 @@
-//! Counters as CBOR, and as the scripts of a store get them.
+//! Counters as CBOR.
 
 use bytes::Bytes;
 
 use crate::cbor::{self, Head, Reader, major, put_head};
-use crate::clock::Millis;
-use crate::envelope::{Envelope, MAGIC, StageId, TAGGED};
-use crate::store::AddRequest;
+use crate::envelope::{MAGIC, TAGGED};
 
 /// The number in a value. `is_text` is for a cache without a serializer, whose counters are those of Redis and of `wasi:keyvalue`.
 pub(super) fn read(value: &[u8], is_text: bool) -> Option<i64> {
@@ -33,11 +31,7 @@ pub(super) fn write(number: i64, is_text: bool) -> Bytes {
     value.into()
 }
 
-pub(super) fn add_request(by: i64, envelope: Envelope, kept: Option<Millis>) -> AddRequest {
-    AddRequest { by, envelope, is_text: envelope.serializer != StageId::CBOR, kept }
-}
-
-/// Whether an entry has one of the envelopes of [`EntryStore::add_to_claimable_counter`](crate::store::EntryStore::add_to_claimable_counter).
+/// Whether an entry has one of the envelopes of [`Counter::Claimable`](crate::store::Counter::Claimable).
 pub(super) fn is_claimable(stored: &[u8]) -> bool {
     matches!(stored.get(MAGIC.len()), Some(2..=TAGGED))
 }

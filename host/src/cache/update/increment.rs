@@ -22,10 +22,10 @@ use super::revision::Revision;
 use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key};
 use crate::clock::{MAX_TIME, Millis};
-use crate::envelope::{Envelope, HEADER};
+use crate::envelope::{Envelope, HEADER, StageId};
 use crate::error::{Error, Unavailable, UnavailableReason};
-use crate::store::Reply;
 use crate::store::home::is_lasting;
+use crate::store::{Counter, IncrementRequest, Reply};
 
 /// The script refuses numbers from this size on.
 const EXACT: u64 = 1 << 53;
@@ -133,11 +133,12 @@ impl Increment {
             return attempt;
         }
         let write = move |Self { cache, key, by, .. }| async move {
-            let request = counter::add_request(by, envelope, kept);
-            let add = async { cache.inner.store.add_to_counter(&key, &request).await };
+            let request = IncrementRequest { key: &key, by, counter: Counter::Plain(envelope), kept };
+            let add = async { cache.inner.store.increment(&request).await };
             let attempt = cache.maybe_writing(key.len() + COUNTER_BYTES, add, Option::is_some).await;
             if let Ok(Some(sum)) = attempt {
-                let payload = if request.is_text { sum.to_string().len() } else { counter::write(sum, false).len() };
+                let payload =
+                    if envelope.serializer == StageId::CBOR { counter::write(sum, false).len() } else { sum.to_string().len() };
                 cache.inner.metrics.written(1, HEADER + payload);
             }
             (attempt, ())

@@ -20,7 +20,7 @@ use crate::clock::{MAX_TIME, Millis, after};
 use crate::envelope::{EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::lock::LockHolder;
-use crate::store::{LockKeys, Replacement, Reply, SwapRequest, Token, Ttl};
+use crate::store::{Counter, IncrementRequest, LockKeys, Replacement, Reply, SwapRequest, Token, Ttl};
 use crate::util::backoff::{conflict_pause, random};
 
 /// How many conflicts of an update have only the shortest pause. The winner is often done by then. A long pause would leave the entry
@@ -171,8 +171,8 @@ impl Revision {
             return Ok(None);
         }
         let prepaid = std::mem::replace(is_prepaid, true).then(|| cache.inner.store.prepaid());
-        let request = counter::add_request(by, envelope, None);
-        let add = async { prepaid.as_ref().unwrap_or(&cache.inner.store).add_to_claimable_counter(key, &request, &known).await };
+        let request = IncrementRequest { key, by, counter: Counter::Claimable(envelope, &known), kept: None };
+        let add = async { prepaid.as_ref().unwrap_or(&cache.inner.store).increment(&request).await };
         let sum = cache.maybe_writing(key.len() + stored.len(), add, Option::is_some).await?;
         Ok(sum.inspect(|_| cache.inner.metrics.written(1, stored.len())))
     }
@@ -266,7 +266,7 @@ impl Revision {
         } else {
             let kept = match lifetime {
                 Some(lifetime) => lifetime.kept,
-                None => match self.cache.inner.store.ttl(&self.key).await? {
+                None => match self.cache.inner.store.ttl_and_tags(&self.key).await?.0 {
                     Ttl::Absent => return Ok(None),
                     Ttl::Persistent => None,
                     // A touch can save an entry that is about to expire, so its tags have to outlast the swap.
@@ -295,7 +295,7 @@ impl Revision {
     /// because tags are in other slots. Like any renewal, it is free of quotas.
     async fn prolong_new_tags(&self, names: &[String], tags_kept: Millis) -> Result<(), Error> {
         let store = &self.cache.inner.store.free;
-        let kept = match store.ttl(&self.key).await? {
+        let kept = match store.ttl_and_tags(&self.key).await?.0 {
             Ttl::Persistent => None,
             Ttl::Remaining(left) if left > tags_kept.duration() => Some(Millis::new("expire", left.min(MAX_TIME))?),
             Ttl::Remaining(_) | Ttl::Absent => return Ok(()),
@@ -359,11 +359,12 @@ impl Cache {
         new: Replacement<'_>,
         hold: Option<Hold<'_>>,
     ) -> Result<bool, Error> {
-        let (request, metrics) = (SwapRequest { key, seen, is_exact: !self.has_envelope(), new }, &self.inner.metrics);
+        let (request, metrics) =
+            (SwapRequest { key, seen, is_exact: !self.has_envelope(), new, if_held: hold }, &self.inner.metrics);
         self.count_bytes(std::iter::once(request.written_bytes()))?;
         let _invalidation = self.invalidate_local(std::slice::from_ref(&request));
         let answer_claim = self.claim_answer(key);
-        if !hold.map_or_else(|| store.swap(request), |(lock, token)| store.swap_if_held(request, lock, token)).await? {
+        if !store.swap(std::slice::from_ref(&request)).await?.is_empty() {
             return Ok(false);
         }
         answer_claim();

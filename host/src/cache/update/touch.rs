@@ -25,7 +25,7 @@ impl Cache {
             let (mut request, mut are_valid) = (TouchRequest { due, kept, tags: self.has_envelope().then(Vec::new) }, true);
             let mut checked = Vec::new();
             loop {
-                match self.inner.store.touch_entry(&key, &request).await? {
+                match self.inner.store.touch(&key, &request).await? {
                     TouchOutcome::Done => break,
                     TouchOutcome::Absent => return Ok(false),
                     // The second look shows that nobody has replaced the invalidated entry meanwhile.
@@ -57,7 +57,7 @@ impl Cache {
         Ok(self.tag_snapshot(&names, kept).await?.satisfies(&TagPreconditions { began: None, known: tags.to_vec() }))
     }
 
-    /// For an entry that needs another envelope, and for a store that cannot touch.
+    /// For an entry that needs another envelope.
     async fn touch_by_swap(&self, key: &str, expire: Option<Duration>, deadline: Instant) -> Result<bool, Error> {
         let (_, mut revision) = Revision::read_in_turn(self, key, deadline).await?;
         revision.is_prepaid = true;

@@ -173,7 +173,7 @@ impl Cache {
         let Some(PendingClaim { claim, .. }) = self.pending_claim(key, Instant::now()) else { return };
         // The renewal of a touched claim changes nothing.
         let renewal = ClaimRenewal { key, claim, lease: self.inner.expiry.rules.lease(), serves: true };
-        if self.inner.store.free.prolong(renewal).await == Ok(false) {
+        if self.inner.store.free.renew_claim(renewal).await == Ok(false) {
             self.inner.pending_claims.remove(key, claim);
         }
     }
@@ -208,10 +208,7 @@ impl Cache {
         if fills.iter().all(|fill| fill.due.is_none() && fill.kept == kept) {
             let entries: Vec<_> = fills.into_iter().map(|fill| fill.entry).collect();
             let _invalidation = self.invalidate_local(&entries);
-            match &entries[..] {
-                [entry] => store.set(entry, kept).await?,
-                entries => store.set_many(entries, kept).await?,
-            }
+            store.set(&entries, kept).await?;
             metrics.written(entries.len(), entries.iter().map(|entry| entry.bytes.len()).sum());
             return Ok(());
         }

@@ -67,7 +67,7 @@ impl Entries {
     }
 
     /// See [`crate::store::EntryStore::swap`]. `None` if the entry has changed, and otherwise whether it had a claim.
-    pub(super) fn swap(&mut self, SwapRequest { key, seen, is_exact, new }: SwapRequest<'_>, now: Instant) -> Option<bool> {
+    pub(super) fn swap(&mut self, SwapRequest { key, seen, is_exact, new, .. }: SwapRequest<'_>, now: Instant) -> Option<bool> {
         let (stored, ends) = self.kept.get(key, now).map(|slot| (&slot.value, slot.ends)).unzip();
         let head = stored.and_then(|stored| EntryHeader::read(stored)).filter(|_| !is_exact);
         if stored != seen && head.zip(seen).is_none_or(|(head, seen)| stored != Some(&moved(seen, head))) {
@@ -88,7 +88,7 @@ impl Entries {
         Some(head.is_some_and(|head| head.claim.is_some()))
     }
 
-    /// See [`crate::store::EntryStore::touch_entry`].
+    /// See [`crate::store::EntryStore::touch`].
     pub(super) fn touch(&mut self, key: &str, request: &TouchRequest, now: Instant) -> TouchOutcome {
         let expires = request.due.map(|due| self.millis(now).saturating_add(due.millis()));
         let Some(slot) = self.kept.get_mut(key, now) else { return TouchOutcome::Absent };
@@ -123,7 +123,7 @@ impl Entries {
         Some(backlog)
     }
 
-    /// See [`crate::store::EntryStore::left`].
+    /// See [`crate::store::EntryStore::ttl_and_tags`].
     pub(super) fn left(&self, key: &str, now: Instant) -> (Ttl, Vec<Tag>) {
         match self.kept.get(key, now) {
             Some(slot) if !has_no_value(&slot.value) => {
@@ -156,6 +156,12 @@ impl Entries {
             self.kept.insert(key, placeholder, Some(lease_ends), now);
             return ClaimOutcome::Yours { stale: None };
         };
+        if request.largest.is_some_and(|largest| slot.value.len() > largest)
+            && !EntryHeader::read(&slot.value).is_some_and(vacant)
+            && request.seen.as_ref().is_none_or(|seen| !is_same(&slot.value, seen))
+        {
+            return ClaimOutcome::TooLarge(slot.value.len());
+        }
         let Some(head) = EntryHeader::read(&slot.value) else { return ClaimOutcome::Hit(slot.value.clone()) };
         let mine = head.claim == Some(request.claim);
         if vacant(head) {
@@ -209,7 +215,7 @@ impl Entries {
         true
     }
 
-    /// See [`crate::store::EntryStore::prolong`].
+    /// See [`crate::store::EntryStore::renew_claim`].
     pub(super) fn prolong(&mut self, renewal: ClaimRenewal<'_>, now: Instant) -> bool {
         let ClaimRenewal { key, claim, lease, serves } = renewal;
         let (time, lease_ends) = (self.millis(now), after(now, lease.duration()));
@@ -229,7 +235,7 @@ impl Entries {
         true
     }
 
-    /// See [`crate::store::EntryStore::abandon`]. `None` if nothing has changed.
+    /// See [`crate::store::EntryStore::release_claim`]. `None` if nothing has changed.
     pub(super) fn abandon(&mut self, release: ClaimRelease<'_>, now: Instant) -> Option<bool> {
         let ClaimRelease { key, claim, rest, left } = release;
         let time = self.millis(now);

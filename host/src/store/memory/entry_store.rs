@@ -1,6 +1,7 @@
 //! The operations on entries in memory. They also notify the watches.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -10,13 +11,14 @@ use super::expiring::Slot;
 use super::{BATCH, MemoryStore, open};
 use crate::clock::Millis;
 use crate::envelope::{Tag, tags};
-use crate::error::{Corrupt, Error, Invalid};
+use crate::error::{Corrupt, Error};
 use crate::glob::Glob;
 use crate::names::is_tag;
 use crate::store::browse::{Browse, HEAD, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, Notification, Reply, SwapRequest,
-    TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, Watch,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Counter, DiscardRequest, Entry, EntryStore, FillRequest,
+    IncrementRequest, InvalidationListener, Notification, ReadLimit, ReadOutcome, Reply, SwapRequest, TagRequest, TagVersion,
+    TakeRequest, TouchOutcome, TouchRequest, Tracking, Ttl, Watch,
 };
 
 impl EntryStore for MemoryStore {
@@ -24,19 +26,15 @@ impl EntryStore for MemoryStore {
         Box::pin(async move { Ok(open(&self.entries).get(key, Instant::now())) })
     }
 
-    fn get_many<'a>(&'a self, keys: &'a [String]) -> Reply<'a, Vec<Option<Bytes>>> {
+    fn get_many<'a>(&'a self, keys: &'a [String], limit: ReadLimit<'a>) -> Reply<'a, Vec<ReadOutcome>> {
         Box::pin(async move {
             let now = Instant::now();
             let entries = open(&self.entries);
-            Ok(keys.iter().map(|key| entries.get(key, now)).collect())
+            Ok(keys.iter().enumerate().map(|(position, key)| limit.apply(position, entries.get(key, now))).collect())
         })
     }
 
-    fn set<'a>(&'a self, entry: &'a Entry, expire: Option<Millis>) -> Reply<'a, ()> {
-        self.set_many(std::slice::from_ref(entry), expire)
-    }
-
-    fn set_many<'a>(&'a self, entries: &'a [Entry], expire: Option<Millis>) -> Reply<'a, ()> {
+    fn set<'a>(&'a self, entries: &'a [Entry], expire: Option<Millis>) -> Reply<'a, ()> {
         Box::pin(async move {
             let now = Instant::now();
             let mut kept = open(&self.entries);
@@ -47,28 +45,28 @@ impl EntryStore for MemoryStore {
         })
     }
 
-    fn increment<'a>(&'a self, key: &'a str, by: i64, expire: Option<Millis>) -> Reply<'a, i64> {
-        Box::pin(async move {
-            let sum = open(&self.entries).increment(key, by, expire, Instant::now());
-            sum.ok_or_else(|| Invalid::NotANumber { key: key.to_owned() }.into())
-        })
+    fn increment<'a>(&'a self, request: &'a IncrementRequest<'a>) -> Reply<'a, Option<i64>> {
+        // A swap changes counters in envelopes, which costs no round trip here.
+        let IncrementRequest { key, by, counter: Counter::Bare, kept } = *request else { return Box::pin(async { Ok(None) }) };
+        Box::pin(async move { Ok(open(&self.entries).increment(key, by, kept, Instant::now())) })
     }
 
-    fn replace<'a>(&'a self, entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> Reply<'a, bool> {
-        self.swap(SwapRequest::exact(entry, seen, expire))
-    }
-
-    fn swap<'a>(&'a self, request: SwapRequest<'a>) -> Reply<'a, bool> {
+    fn swap<'a>(&'a self, requests: &'a [SwapRequest<'a>]) -> Reply<'a, Vec<usize>> {
         Box::pin(async move {
-            let was_claimed = open(&self.entries).swap(request, Instant::now());
-            if was_claimed == Some(true) {
-                self.watches.notify(request.key, &Notification::Doubt);
+            let mut conflicts = Vec::new();
+            for (position, request) in requests.iter().enumerate() {
+                let was_claimed = request.if_held.is_none().then(|| open(&self.entries).swap(*request, Instant::now()));
+                match was_claimed.flatten() {
+                    Some(true) => _ = self.watches.notify(request.key, &Notification::Doubt),
+                    Some(false) => {}
+                    None => conflicts.push(position),
+                }
             }
-            Ok(was_claimed.is_some())
+            Ok(conflicts)
         })
     }
 
-    fn touch_entry<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome> {
+    fn touch<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome> {
         Box::pin(async move { Ok(open(&self.entries).touch(key, request, Instant::now())) })
     }
 
@@ -78,8 +76,8 @@ impl EntryStore for MemoryStore {
         })
     }
 
-    fn claim<'a>(&'a self, key: &'a str, request: &'a ClaimRequest) -> Reply<'a, ClaimOutcome> {
-        Box::pin(async move { Ok(open(&self.entries).claim(key, request, Instant::now())) })
+    fn claim<'a>(&'a self, keys: &'a [&'a str], request: &'a ClaimRequest) -> BoxFuture<'a, Vec<Result<ClaimOutcome, Error>>> {
+        Box::pin(async move { keys.iter().map(|key| Ok(open(&self.entries).claim(key, request, Instant::now()))).collect() })
     }
 
     fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
@@ -95,11 +93,11 @@ impl EntryStore for MemoryStore {
         })
     }
 
-    fn prolong<'a>(&'a self, renewal: ClaimRenewal<'a>) -> Reply<'a, bool> {
+    fn renew_claim<'a>(&'a self, renewal: ClaimRenewal<'a>) -> Reply<'a, bool> {
         Box::pin(async move { Ok(open(&self.entries).prolong(renewal, Instant::now())) })
     }
 
-    fn abandon<'a>(&'a self, release: ClaimRelease<'a>) -> Reply<'a, bool> {
+    fn release_claim<'a>(&'a self, release: ClaimRelease<'a>) -> Reply<'a, bool> {
         Box::pin(async move {
             let abandoned = open(&self.entries).abandon(release, Instant::now());
             if abandoned.is_some() {
@@ -117,14 +115,13 @@ impl EntryStore for MemoryStore {
         Box::pin(async move { Ok(self.watches.send(key, &Notification::SteppedBack)) })
     }
 
-    fn left<'a>(&'a self, key: &'a str) -> Reply<'a, (Ttl, Vec<Tag>)> {
+    fn ttl_and_tags<'a>(&'a self, key: &'a str) -> Reply<'a, (Ttl, Vec<Tag>)> {
         Box::pin(async move { Ok(open(&self.entries).left(key, Instant::now())) })
     }
 
-    fn discard<'a>(&'a self, key: &'a str, seen: &'a Bytes) -> Reply<'a, ()> {
+    fn discard<'a>(&'a self, DiscardRequest { key, seen, unless_current }: DiscardRequest<'a>) -> Reply<'a, ()> {
         Box::pin(async move {
-            let discarded = open(&self.entries).discard(key, seen, Instant::now());
-            if discarded.is_some_and(|was| was.claimed) {
+            if unless_current.is_none() && open(&self.entries).discard(key, seen, Instant::now()).is_some_and(|was| was.claimed) {
                 self.watches.notify(key, &Notification::Doubt);
             }
             Ok(())
@@ -156,11 +153,15 @@ impl EntryStore for MemoryStore {
         Box::pin(async move { Ok(self.delete_chosen(prefix, chosen).await) })
     }
 
-    fn browse<'a>(&'a self, which: Browse<'a>, report: ScanCallback<'a>) -> Reply<'a, ()> {
+    fn scan<'a>(&'a self, which: Browse<'a>, report: ScanCallback<'a>) -> Reply<'a, ()> {
         Box::pin(async move {
-            self.scan(which, report).await;
+            self.scan_entries(which, report).await;
             Ok(())
         })
+    }
+
+    fn track(&self, _: &str, _: Arc<dyn InvalidationListener>) -> Option<Tracking> {
+        None
     }
 }
 
@@ -178,8 +179,8 @@ impl MemoryStore {
         deleted.iter().map(|(_, was)| u64::from(was.counts)).sum()
     }
 
-    /// See [`crate::store::EntryStore::browse`].
-    pub(super) async fn scan(&self, which: Browse<'_>, report: ScanCallback<'_>) {
+    /// See [`crate::store::EntryStore::scan`].
+    async fn scan_entries(&self, which: Browse<'_>, report: ScanCallback<'_>) {
         let Browse { prefix, chosen, mut closely, .. } = which;
         let mut from: Option<String> = None;
         loop {
@@ -194,7 +195,7 @@ impl MemoryStore {
                 there.map(|(slot, key)| ScannedEntry { key, about: (closely > 0).then(|| details(slot, now)) }).collect()
             };
             closely = closely.saturating_sub(seen.len() as u64);
-            if !seen.is_empty() && report(seen) == ControlFlow::Break(()) {
+            if !seen.is_empty() && report(seen).await == ControlFlow::Break(()) {
                 return;
             }
             tokio::task::yield_now().await;
@@ -243,13 +244,13 @@ mod tests {
     async fn entries_live_until_their_expiry() {
         let store = MemoryStore::new();
         let second = Millis::new("expire", Duration::from_secs(1)).unwrap();
-        store.set(&entry("passing"), Some(second)).await.unwrap();
-        store.set(&entry("staying"), None).await.unwrap();
+        store.set(&[entry("passing")], Some(second)).await.unwrap();
+        store.set(&[entry("staying")], None).await.unwrap();
         tokio::time::advance(Duration::from_millis(400)).await;
-        assert_eq!(store.ttl("passing").await.unwrap(), Ttl::Remaining(Duration::from_millis(600)));
-        assert_eq!(store.ttl("staying").await.unwrap(), Ttl::Persistent);
+        assert_eq!(store.ttl_and_tags("passing").await.unwrap().0, Ttl::Remaining(Duration::from_millis(600)));
+        assert_eq!(store.ttl_and_tags("staying").await.unwrap().0, Ttl::Persistent);
         tokio::time::advance(Duration::from_millis(600)).await;
-        assert_eq!(store.ttl("passing").await.unwrap(), Ttl::Absent);
+        assert_eq!(store.ttl_and_tags("passing").await.unwrap().0, Ttl::Absent);
         assert_eq!(store.get("passing").await.unwrap(), None);
         let keys = ["passing".to_owned(), "staying".to_owned(), "staying".to_owned()];
         assert_eq!(store.delete(&keys).await.unwrap(), 1, "expired and repeated keys do not count");
@@ -260,7 +261,7 @@ mod tests {
         let store = MemoryStore::new();
         let millisecond = Millis::new("expire", Duration::from_millis(1)).unwrap();
         for n in 0..10_000 {
-            store.set(&entry(&format!("{n}")), Some(millisecond)).await.unwrap();
+            store.set(&[entry(&format!("{n}"))], Some(millisecond)).await.unwrap();
             tokio::time::advance(Duration::from_millis(1)).await;
         }
         assert!(open(&store.entries).len() < 100, "{} are kept", open(&store.entries).len());
@@ -270,7 +271,7 @@ mod tests {
     async fn pattern_deletes_chosen_entries_in_all_batches() {
         let store = MemoryStore::new();
         let entries: Vec<_> = (0..2_000).flat_map(|n| [entry(&format!("a:{n}")), entry(&format!("b:{n}"))]).collect();
-        store.set_many(&entries, None).await.unwrap();
+        store.set(&entries, None).await.unwrap();
         let keys = || {
             let entries = open(&store.entries);
             (entries.keys("a:", None, 5_000).len(), entries.keys("b:", None, 5_000).len())

@@ -92,6 +92,11 @@ impl Store for MemoryStore {
         KeyLocation::default()
     }
 
+    // Locks and entries are behind separate mutexes, and a second request costs no round trip.
+    fn has_all_keys(&self) -> bool {
+        false
+    }
+
     fn now(&self) -> u64 {
         open(&self.entries).millis(Instant::now())
     }

@@ -4,7 +4,7 @@
 //! requests there.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt};
@@ -285,6 +285,10 @@ impl Store for RedisStore {
         let (topology, server) = (self.executor.topology(), self.executor.topology().owner(key));
         let slot = if matches!(topology, Topology::One(_)) { 0 } else { slots::slot(key) };
         KeyLocation { server: Arc::as_ptr(&server).addr(), slot, restarted_at: server.restarted_at() }
+    }
+
+    fn has_all_keys(&self) -> bool {
+        proxy::has_all_keys(&self.executor) && !self.has_shards.load(Ordering::Relaxed)
     }
 
     fn now(&self) -> u64 {

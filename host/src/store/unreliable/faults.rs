@@ -105,15 +105,15 @@ impl Faults {
     pub(super) async fn apply<T>(&self, op: Op, done: impl Future<Output = T>) -> Result<T, Error> {
         let is_on_entries = matches!(
             op,
-            Op::Claim | Op::Fill | Op::GetMany | Op::WatchEntry | Op::Replace | Op::Swap | Op::OtherRead | Op::OtherWrite
+            Op::Claim | Op::Fill | Op::GetMany | Op::WatchEntry | Op::PutPlaceholder | Op::Swap | Op::OtherRead | Op::OtherWrite
         );
         if is_on_entries && self.away.load(Ordering::SeqCst) {
             return Err(away_error());
         }
-        // Tests treat both watches alike, and a replacement as a claim. They neither count nor fail the remaining operations.
+        // Tests treat both watches alike, and a placeholder as a claim. They neither count nor fail the remaining operations.
         let op = match op {
             Op::WatchEntry => Op::Watch,
-            Op::Replace => Op::Claim,
+            Op::PutPlaceholder => Op::Claim,
             Op::Inspect | Op::Break | Op::OtherWrite => return Ok(done.await),
             op => op,
         };

@@ -114,9 +114,17 @@ pub(super) async fn claims(url: &str, rounds: usize, report: &mut Report) -> any
         for entry in &entries {
             let seen = store.get(entry).await?;
             let lease = Millis::new("lease", Duration::from_mins(1))?;
-            let bid = ClaimRequest { claim: Claim::random()?, lease, cold: false, early: 0, seen };
+            let bid = ClaimRequest {
+                claim: Claim::random()?,
+                lease,
+                cold: false,
+                early: 0,
+                seen,
+                largest: None,
+                expects_missing: false,
+            };
             let start = Instant::now();
-            let standing = store.claim(entry, &bid).await?;
+            let standing = store.claim(&[entry], &bid).await.remove(0)?;
             claims.push(start.elapsed());
             ensure!(matches!(standing, ClaimOutcome::Yours { .. }), "an entry was not stale");
             let start = Instant::now();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bellwether::cache::{CacheSettings, Found, Herd, Vacancy};
 use bellwether::error::{Unavailable, UnavailableReason};
-use bellwether::store::Store;
+use bellwether::store::{Counter, IncrementRequest, Store};
 use bellwether::{Cache, Caches, Error, Locks};
 use futures_util::future::join_all;
 
@@ -151,7 +151,10 @@ impl CacheUser {
             CacheCall::Clear => cache.clear().await.map(|_| self.record(began, EntryEventKind::Removed))?,
             CacheCall::Invalidate => cache.invalidate_tag(TAG).await.map(|_| self.record(began, EntryEventKind::Removed))?,
             CacheCall::Increment => {
-                self.record(began, counters::outcome(&self.store.increment(&cache.entry_key(KEY).await?, 1, None).await));
+                let key = cache.entry_key(KEY).await?;
+                let sum = self.store.increment(&IncrementRequest { key: &key, by: 1, counter: Counter::Bare, kept: None }).await;
+                let sum = sum.and_then(|sum| sum.ok_or_else(|| bellwether::error::Invalid::NotANumber { key }.into()));
+                self.record(began, counters::outcome(&sum));
             }
             CacheCall::Add => self.record(began, counters::outcome(&cache.increment(KEY, 1, None).await)),
             CacheCall::AddTwice => {

@@ -14,6 +14,8 @@ use bellwether::store::{Entry, Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 
+use crate::entry_calls::EntryCalls as _;
+
 mod failovers;
 mod slot_moves;
 
@@ -72,7 +74,7 @@ async fn store_with_long_timeout(url: &str) -> Arc<dyn Store> {
 
 async fn write_keys(store: &dyn Store, keys: impl Iterator<Item = String>) {
     let entries: Vec<_> = keys.map(|key| Entry { key, bytes: "value".into() }).collect();
-    store.set_many(&entries, None).await.unwrap();
+    store.set(&entries, None).await.unwrap();
 }
 
 /// Scans all keys that begin with `sweep:`, and returns how often each one appeared. Calls `meanwhile` for each key.

@@ -29,7 +29,7 @@ async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
         assert_eq!(there.clear().await.unwrap(), 1, "an invalidated entry should count until it is deleted");
         assert!(store.get(&key).await.unwrap().is_none(), "`clear` should delete the placeholder of a claim");
         // The sweep may pass the entry's key before the claim, and the tag's key after it. Then the placeholder remains.
-        store.set(&Entry { key: key.clone(), bytes: placeholder }, None).await.unwrap();
+        store.set(&[Entry { key: key.clone(), bytes: placeholder }], None).await.unwrap();
         assert!(!kept.fill_tagged(&2, None, found).await.unwrap(), "tags given before the computation: {}", !named.is_empty());
         assert_eq!(there.get::<u8>("a").await.unwrap(), None);
 

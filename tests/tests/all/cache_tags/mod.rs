@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd};
-use bellwether::store::StoreBuilder;
+use bellwether::store::{DiscardRequest, StoreBuilder};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
@@ -170,7 +170,8 @@ async fn conditional_discard_keeps_an_entry_whose_tag_is_current() {
     let (key, tag) = ("cache:pages:a", "cache:pages:{}tag:x");
     let seen = store.get(key).await.unwrap().unwrap();
     for stays in [true, false] {
-        store.discard_if_invalidated(key, &seen, tag, bellwether::envelope::tags(&seen)[0].generation).await.unwrap();
+        let unless_current = Some((tag, bellwether::envelope::tags(&seen)[0].generation));
+        store.discard(DiscardRequest { key, seen: &seen, unless_current }).await.unwrap();
         assert_eq!(store.get(key).await.unwrap().is_some(), stays);
         cache.invalidate_tag("x").await.unwrap();
     }

@@ -18,7 +18,7 @@ async fn upload(proxy: &Proxy, store: &Arc<dyn Store>, values: usize) -> JoinSet
     proxy.throttle(200_000);
     let entries: Vec<_> = (1..=values).map(|key| Entry { key: key.to_string(), bytes: vec![7; 20_000].into() }).collect();
     let (store, mut uploads, before) = (Arc::clone(store), JoinSet::new(), proxy.bytes_sent());
-    uploads.spawn(async move { store.set_many(&entries, None).await.unwrap() });
+    uploads.spawn(async move { store.set(&entries, None).await.unwrap() });
     while proxy.bytes_sent() < before + 10_000 {
         tokio::time::sleep(MS).await;
     }

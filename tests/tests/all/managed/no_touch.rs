@@ -27,7 +27,7 @@ async fn fill(store: &Arc<dyn Store>) -> Caches {
     let cold = caches.cache("cold").compressor("none").open().unwrap();
     cold.set_many((0..30).map(|number| (number.to_string(), "x".repeat(number * 300))), None).await.unwrap();
     cold.with_tags(["t"]).unwrap().set("tagged", &1, None).await.unwrap();
-    store.set(&Entry { key: "cache:cold-bare:k".to_owned(), bytes: vec![1; 9_000].into() }, None).await.unwrap();
+    store.set(&[Entry { key: "cache:cold-bare:k".to_owned(), bytes: vec![1; 9_000].into() }], None).await.unwrap();
     caches
 }
 
@@ -49,7 +49,7 @@ async fn scan(caches: &Caches, compressor: &str) {
 async fn scans_use_nothing(url: &str, primaries: &[&Server]) {
     let (store, has_no_touch) = (open(url).await, primaries[0].version().unwrap() >= (7, 2));
     let caches = fill(&store).await;
-    store.set(&Entry { key: "hot".to_owned(), bytes: "1".into() }, None).await.unwrap();
+    store.set(&[Entry { key: "hot".to_owned(), bytes: "1".into() }], None).await.unwrap();
     assert_eq!(
         store.eviction_policy(EvictionRisk::ScansCountAsUse).await.unwrap().as_deref(),
         (!has_no_touch).then_some("allkeys-lfu")

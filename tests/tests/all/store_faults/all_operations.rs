@@ -1,6 +1,7 @@
 //! Runs all operations of a store at once during a fault.
 
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 /// Repeats one operation on names of its own, and counts its successes. Each call must end in time, with a result or because the
 /// store is unavailable.
@@ -26,9 +27,9 @@ async fn repeat_operation(store: Arc<dyn Store>, operation: usize, stop: Arc<Ato
             5 => store.is_locked(&lock).await.map(drop),
             6 => store.watch(&lock).await.map(drop),
             7 => store.get(&keys[0]).await.map(drop),
-            8 => store.get_many(&keys).await.map(drop),
-            9 => store.set(&entries[0], Some(ms(1000))).await,
-            10 => store.set_many(&entries, None).await,
+            8 => store.get_whole(&keys).await.map(drop),
+            9 => store.set(std::slice::from_ref(&entries[0]), Some(ms(1000))).await,
+            10 => store.set(&entries, None).await,
             11 => store.exists(&keys[0]).await.map(drop),
             12 => store.ttl(&keys[0]).await.map(drop),
             13 => store.delete(&keys).await.map(drop),

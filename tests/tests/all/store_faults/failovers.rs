@@ -2,6 +2,7 @@
 
 use super::all_operations::run_all_operations_during;
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_follows_a_new_primary_behind_sentinels() {
@@ -48,7 +49,7 @@ async fn store_soon_leaves_a_primary_that_was_replaced_while_it_worked() {
         for number in 0.. {
             let entry = entry(&format!("key-{number}"), 10);
             // A request that was sent just before the connection closed may fail.
-            let stored = store.set(&entry, None).await;
+            let stored = store.set(std::slice::from_ref(&entry), None).await;
             if stored.is_ok() && new.command::<bool>(&["EXISTS", &entry.key]).unwrap() {
                 return;
             }
@@ -76,10 +77,10 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
     // While a slot is moving, its keys are on two nodes.
     let keys: Vec<_> = (0..20).map(|number| format!("{{{}}}-{number}", lock.key())).collect();
     let entries: Vec<_> = keys.iter().map(|key| entry(key, 10)).collect();
-    store.set_many(&entries[..10], None).await.unwrap();
+    store.set(&entries[..10], None).await.unwrap();
     let moving = cluster.begin_move(lock.key()).unwrap();
-    store.set_many(&entries[10..], None).await.unwrap();
-    assert!(store.get_many(&keys).await.unwrap().iter().all(Option::is_some));
+    store.set(&entries[10..], None).await.unwrap();
+    assert!(store.get_whole(&keys).await.unwrap().iter().all(Option::is_some));
     // Redis rejects scripts with several keys of a moving slot, so this attempt waits for the end of the move.
     let mover = token();
     let attempt = tokio::spawn({
@@ -88,7 +89,7 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
     });
     moving.finish().unwrap();
     assert!(acquired(&attempt.await.unwrap().unwrap()));
-    assert!(store.get_many(&keys).await.unwrap().iter().all(Option::is_some));
+    assert!(store.get_whole(&keys).await.unwrap().iter().all(Option::is_some));
     assert_eq!(
         timeout(PATIENCE, next_but_calls(&mut watch)).await.expect("the watch did not move with the slot"),
         Notification::Doubt

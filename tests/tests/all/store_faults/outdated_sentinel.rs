@@ -75,7 +75,7 @@ async fn replaced_primary_is_not_used_again_even_if_a_sentinel_names_it() {
     let key = |number: usize| format!("key-{number}");
     let written = async |number: usize| {
         // A request that was sent just before the connection closed may fail.
-        while store.set(&entry(&key(number), 10), None).await.is_err() {
+        while store.set(&[entry(&key(number), 10)], None).await.is_err() {
             sleep(Duration::from_millis(1)).await;
         }
         new.command::<bool>(&["EXISTS", &key(number)]).unwrap()

@@ -43,7 +43,7 @@ async fn wrong_credentials_are_refused() {
     let store = open_patiently(&format!("redis://reader:r%252F%3A@127.0.0.1:{port}")).await;
     assert_eq!(store.get("open").await.unwrap(), None);
     assert!(matches!(outage(store.get("closed").await), UnavailableReason::Forbidden(_)));
-    assert!(matches!(outage(store.set(&entry("open", 1), None).await), UnavailableReason::Forbidden(_)));
+    assert!(matches!(outage(store.set(&[entry("open", 1)], None).await), UnavailableReason::Forbidden(_)));
     assert!(matches!(outage(store.acquire(&lock("open"), &token(), None).await), UnavailableReason::Forbidden(_)));
     assert!(matches!(outage(store.watch(&lock("open")).await), UnavailableReason::Forbidden(_)));
 }
@@ -87,7 +87,7 @@ async fn replica_is_read_only() {
     let is_read_only = |why: &UnavailableReason| matches!(why, UnavailableReason::ReadOnly | UnavailableReason::Passing(_));
     let refusals = [
         outage(store.check().await),
-        outage(store.set(&entry("key", 1), None).await),
+        outage(store.set(&[entry("key", 1)], None).await),
         outage(store.acquire(&lock("lock"), &token(), None).await),
         outage(store.release(&lock("lock"), Release::of(&token())).await),
     ];
@@ -113,7 +113,7 @@ async fn full_store_is_reported_and_still_releases_locks() {
     let full = loop {
         number += 1;
         assert!(number < 100, "a store of 4 MB accepts over 6 MB");
-        if let Err(error) = store.set(&entry(&format!("key-{number}"), 65_536), None).await {
+        if let Err(error) = store.set(&[entry(&format!("key-{number}"), 65_536)], None).await {
             break error;
         }
     };

@@ -20,7 +20,7 @@ async fn killed_server_costs_one_failure_and_is_used_again_soon() {
         server.restart().unwrap();
         let took = wait_until_available(&*store, "key").await;
         assert!(took < BACK, "the store was available again only after {took:?}");
-        store.set(&entry("key"), None).await.unwrap();
+        store.set(&[entry("key")], None).await.unwrap();
     }
 }
 
@@ -65,12 +65,12 @@ async fn paused_writes_cost_one_timeout_and_reads_continue() {
     assert_eq!(store.get("key").await.unwrap(), None);
     // A failover begins in the same way: only writes are blocked.
     server.command::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
-    assert_eq!(outage(store.set(&entry("key"), None).await), UnavailableReason::TimedOut(LIMIT));
+    assert_eq!(outage(store.set(&[entry("key")], None).await), UnavailableReason::TimedOut(LIMIT));
     // Over several rounds of the probe. On a busy machine, its first result can be too late for the next write.
     let (begun, mut timeouts) = (Instant::now(), 0);
     while begun.elapsed() < 4 * LIMIT {
         assert_eq!(store.get("key").await.unwrap(), None);
-        match outage(store.set(&entry("key"), None).await) {
+        match outage(store.set(&[entry("key")], None).await) {
             UnavailableReason::TimedOut(_) => timeouts += 1,
             why => assert!(why.to_string().contains("holds back writes"), "{why}"),
         }
@@ -79,7 +79,7 @@ async fn paused_writes_cost_one_timeout_and_reads_continue() {
     assert!(timeouts <= 1, "{timeouts} more writes waited");
     server.command::<()>(&["CLIENT", "UNPAUSE"]).unwrap();
     let begun = Instant::now();
-    while let Err(why) = store.set(&entry("other"), None).await {
+    while let Err(why) = store.set(&[entry("other")], None).await {
         assert!(begun.elapsed() < BACK, "{why}");
         sleep(Duration::from_millis(1)).await;
     }
@@ -96,7 +96,7 @@ async fn dead_cluster_node_does_not_affect_calls_to_other_nodes() {
     let store = open(&cluster.url()).await;
     let dead = cluster.primary_of("dead").unwrap().port();
     let alive = (0..100).map(|n| format!("alive-{n}")).find(|key| cluster.primary_of(key).unwrap().port() != dead).unwrap();
-    store.set(&entry(&alive), None).await.unwrap();
+    store.set(&[entry(&alive)], None).await.unwrap();
     let node = cluster.nodes_mut().iter_mut().find(|node| node.port() == dead).unwrap();
     node.kill();
     let (first, took) = timed(store.get("dead")).await;
@@ -146,7 +146,7 @@ async fn paused_writes_are_noticed_if_all_callers_give_up_early() {
     server.command::<()>(&["CLIENT", "PAUSE", "600000", "WRITE"]).unwrap();
     let (begun, entry) = (Instant::now(), entry("key"));
     let is_refused = |set: Result<(), Error>| outage(set).to_string().contains("holds back writes");
-    while !tokio::time::timeout(LIMIT / 20, store.set(&entry, None)).await.is_ok_and(is_refused) {
+    while !tokio::time::timeout(LIMIT / 20, store.set(std::slice::from_ref(&entry), None)).await.is_ok_and(is_refused) {
         assert!(begun.elapsed() < PATIENCE, "writes never fail at once");
     }
 }
@@ -156,6 +156,6 @@ async fn short_pause_fails_no_write_although_another_one_is_cancelled() {
     let server = Server::start().unwrap();
     let store = StoreBuilder::new(server.url()).response_timeout(10 * LIMIT).open().await.unwrap();
     server.command::<()>(&["CLIENT", "PAUSE", "3000", "WRITE"]).unwrap();
-    tokio::time::timeout(LIMIT / 20, store.set(&entry("key"), None)).await.unwrap_err();
-    store.set(&entry("other"), None).await.unwrap();
+    tokio::time::timeout(LIMIT / 20, store.set(&[entry("key")], None)).await.unwrap_err();
+    store.set(&[entry("other")], None).await.unwrap();
 }

@@ -1,12 +1,13 @@
 //! Connections that the network has dropped without notice to either end.
 
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 pub(super) async fn behind_proxy() -> (Server, Proxy, Arc<dyn Store>) {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
     let store = open(&format!("redis://127.0.0.1:{}", proxy.port())).await;
-    store.set(&entry("key"), None).await.unwrap();
+    store.set(&[entry("key")], None).await.unwrap();
     (server, proxy, store)
 }
 
@@ -16,11 +17,11 @@ async fn read_is_repeated_over_another_connection_within_its_timeout() {
     for _ in 0..2 {
         proxy.silence("HELLO").unwrap();
         let keys = ["key".to_owned(), "other".to_owned()];
-        let (one, many, left) = tokio::join!(store.get("key"), store.get_many(&keys), store.ttl("key"));
+        let (one, many, left) = tokio::join!(store.get("key"), store.get_whole(&keys), store.ttl("key"));
         assert!(one.unwrap().is_some() && many.unwrap()[0].is_some());
         left.unwrap();
         // The store knows by now that the old connection is dead.
-        store.set(&entry("key"), None).await.unwrap();
+        store.set(&[entry("key")], None).await.unwrap();
     }
 }
 
@@ -34,7 +35,7 @@ async fn connection_is_tested_before_use_after_a_long_idle_time() {
     // A write without a reply may or may not have been applied, so the connection is tested before the write is sent.
     let (lock, token) = (lock("lock"), Token::random().unwrap());
     let entry = entry("key");
-    let (set, attempt) = tokio::join!(store.set(&entry, None), store.acquire(&lock, &token, None));
+    let (set, attempt) = tokio::join!(store.set(std::slice::from_ref(&entry), None), store.acquire(&lock, &token, None));
     set.unwrap();
     assert!(matches!(attempt.unwrap(), Attempt::Acquired { .. }));
 }
@@ -43,7 +44,7 @@ async fn connection_is_tested_before_use_after_a_long_idle_time() {
 async fn set_whose_reply_is_lost_does_not_undo_a_later_write() {
     let (server, proxy, store) = behind_proxy().await;
     proxy.lose_replies();
-    let set = tokio::spawn(async move { store.set(&entry("twice"), None).await });
+    let set = tokio::spawn(async move { store.set(&[entry("twice")], None).await });
     until("the first write", || server.command::<Option<String>>(&["GET", "twice"])).unwrap();
     server.command::<()>(&["SET", "twice", "later"]).unwrap();
     proxy.disconnect();

@@ -45,7 +45,7 @@ async fn works(store: &dyn Store, copies: &Copies) {
         }
     };
     assert!(store.is_granted(&lock, &mut watch, PATIENCE).await);
-    store.set(&entry("key"), None).await.unwrap();
+    store.set(&[entry("key")], None).await.unwrap();
     store.check().await.unwrap();
     while !copies.trusts.load(Ordering::Relaxed) {
         assert!(begun.elapsed() < BEFORE_TIMEOUTS, "invalidation messages never start");

@@ -21,6 +21,7 @@ mod slow_links;
 mod temporary_states;
 
 use crate::attempts::Attempts;
+use crate::entry_calls::EntryCalls as _;
 use crate::stepped_clock::{timed, timed_slowly};
 
 /// The response timeout.
@@ -66,9 +67,9 @@ fn all_fail_at_once(store: &dyn Store, key: &str) {
     }
     for _ in 0..50 {
         outage(at_once(store.get(key)));
-        outage(at_once(store.set(&entry(key), None)));
+        outage(at_once(store.set(&[entry(key)], None)));
         outage(at_once(store.delete(&[key.to_owned()])));
-        outage(at_once(store.get_many(&[key.to_owned()])));
+        outage(at_once(store.get_whole(&[key.to_owned()])));
     }
 }
 

@@ -43,7 +43,7 @@ fn writes_succeed_after_a_restart_that_an_idle_runtime_has_not_noticed() {
     let runtime = runtime();
     let store = runtime.block_on(open(&server.url()));
     server.restart().unwrap();
-    runtime.block_on(store.set(&entry("key"), None)).unwrap();
+    runtime.block_on(store.set(&[entry("key")], None)).unwrap();
     server.restart().unwrap();
     runtime.block_on(store.delete(&["key".to_owned()])).unwrap();
 }
@@ -56,5 +56,5 @@ fn writes_succeed_after_an_idle_tls_connection_was_closed() {
         runtime.block_on(StoreBuilder::new(server.url()).connect_timeout(PATIENCE).response_timeout(PATIENCE).open()).unwrap();
     // The server says goodbye in a message of TLS, which nobody reads while the runtime is idle.
     std::thread::sleep(4 * LIMIT);
-    runtime.block_on(store.set(&entry("key"), None)).unwrap();
+    runtime.block_on(store.set(&[entry("key")], None)).unwrap();
 }

@@ -2,6 +2,7 @@
 
 use super::dropped_connections::behind_proxy;
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 fn large(megabytes: usize) -> Entry {
     Entry { key: "key".into(), bytes: vec![7; megabytes * 1_000_000].into() }
@@ -16,7 +17,7 @@ async fn abandoned_write_does_not_overtake_the_next_one() {
         if cancels {
             // A write that is cancelled before it has begun is never sent.
             let value = large(2);
-            let mut write = store.set(&value, None);
+            let mut write = store.set(std::slice::from_ref(&value), None);
             while proxy.bytes_sent() < 10_000 {
                 tokio::time::timeout(LIMIT / 100, &mut write).await.unwrap_err();
             }
@@ -24,11 +25,11 @@ async fn abandoned_write_does_not_overtake_the_next_one() {
             // This read is behind the write, and moves the store to a new connection.
             let _ = store.get("other").await;
         } else {
-            assert_eq!(outage(store.set(&large(2), None).await), UnavailableReason::TimedOut(LIMIT));
+            assert_eq!(outage(store.set(&[large(2)], None).await), UnavailableReason::TimedOut(LIMIT));
         }
         // A write in that buffer shows no progress, so the server counts as down for a moment.
         wait_until_available(&*store, "other").await;
-        store.set(&entry("key"), None).await.unwrap();
+        store.set(&[entry("key")], None).await.unwrap();
         proxy.throttle(u32::MAX);
         until("the first connection to end", || Ok((!proxy.connections()[0]).then_some(()))).unwrap();
         assert_eq!(server.command::<usize>(&["STRLEN", "key"]).unwrap(), 10);
@@ -41,7 +42,7 @@ async fn connection_on_which_bytes_arrive_is_kept() {
     let proxy = Proxy::start(server.port()).unwrap();
     let store =
         StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).response_timeout(30 * LIMIT).open().await.unwrap();
-    store.set(&large(3), None).await.unwrap();
+    store.set(&[large(3)], None).await.unwrap();
     proxy.throttle(1_000_000);
     assert_eq!(store.get("key").await.unwrap().unwrap().len(), 3_000_000);
     assert_eq!(proxy.connections(), [true]);
@@ -68,7 +69,7 @@ async fn requests_behind_others_do_not_run_out_of_time_while_replies_arrive() {
     }
     // Each call needs four times the time-out.
     proxy.throttle(1_000_000);
-    assert_eq!(store.get_many(&keys).await.unwrap().iter().flatten().count(), keys.len());
+    assert_eq!(store.get_whole(&keys).await.unwrap().iter().flatten().count(), keys.len());
     let (lock, token) = (lock("behind"), Token::random().unwrap());
     let reads = futures_util::future::try_join_all(keys.iter().map(|key| store.get(key)));
     let (values, attempt) = tokio::join!(biased; reads, store.acquire(&lock, &token, None));

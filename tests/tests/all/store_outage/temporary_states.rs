@@ -21,10 +21,10 @@ async fn replica_that_becomes_the_primary_is_waited_for() {
     let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap();
     let (store, impatient_store) = (store_with_long_timeout(&replica.url()).await, open(&replica.url()).await);
     // The first call waits until its timeout. Later ones fail at once with the same error.
-    outage(impatient_store.set(&entry("key"), None).await);
+    outage(impatient_store.set(&[entry("key")], None).await);
     let ((), took) = timed_slowly(async {
         for _ in 0..20 {
-            outage(impatient_store.set(&entry("key"), None).await);
+            outage(impatient_store.set(&[entry("key")], None).await);
             assert_eq!(impatient_store.get("key").await.unwrap(), None, "a replica should serve reads");
         }
     })
@@ -35,12 +35,15 @@ async fn replica_that_becomes_the_primary_is_waited_for() {
     let promoted = later(3 * LIMIT, move || theirs.command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap());
     let token = Token::random().unwrap();
     let (lock, one, other) = (lock("lock"), entry("one"), [entry("other")]);
-    let (set, many, attempt) =
-        tokio::join!(store.set(&one, None), store.set_many(&other, None), store.acquire(&lock, &token, Some(ms(60_000))));
+    let (set, many, attempt) = tokio::join!(
+        store.set(std::slice::from_ref(&one), None),
+        store.set(&other, None),
+        store.acquire(&lock, &token, Some(ms(60_000)))
+    );
     set.unwrap();
     many.unwrap();
     assert!(matches!(attempt.unwrap(), Attempt::Acquired { .. }));
-    impatient_store.set(&one, None).await.unwrap();
+    impatient_store.set(std::slice::from_ref(&one), None).await.unwrap();
     promoted.join().unwrap();
 }
 
@@ -50,11 +53,11 @@ async fn host_name_that_still_leads_to_the_old_primary_is_waited_for() {
     let new = Server::start().unwrap();
     let name = Arc::new(Proxy::start(old.port()).unwrap());
     let store = store_with_long_timeout(&format!("redis://127.0.0.1:{}", name.port())).await;
-    store.set(&entry("before"), None).await.unwrap();
+    store.set(&[entry("before")], None).await.unwrap();
     old.command::<()>(&["REPLICAOF", "127.0.0.1", &new.port().to_string()]).unwrap();
     let (led, port) = (name.clone(), new.port());
     let moved = later(2 * LIMIT, move || led.lead_to(port));
-    store.set(&entry("after"), None).await.unwrap();
+    store.set(&[entry("after")], None).await.unwrap();
     assert!(new.command::<bool>(&["EXISTS", "after"]).unwrap());
     moved.join().unwrap();
 }
@@ -69,7 +72,7 @@ async fn server_that_loads_its_data_is_waited_for_once() {
     let (store, impatient_store) = (store_with_long_timeout(&server.url()).await, open(&server.url()).await);
     // The server answers after each of these, and would need a minute for all.
     let entries: Vec<_> = (0..3000).map(|n| Entry { key: format!("key-{n}"), bytes: vec![b'x'; 1024].into() }).collect();
-    store.set_many(&entries, None).await.unwrap();
+    store.set(&entries, None).await.unwrap();
     let mut connection = server.connection().unwrap();
     let mut reloading = server.connection().unwrap();
     reloading.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -142,6 +145,6 @@ async fn refusal_of_a_replica_is_reported_if_no_time_is_left_to_connect_again() 
         .unwrap();
     // The refusal takes three fifths of the request's time, and a new connection would take as long.
     link.delay(LIMIT * 3 / 2);
-    let why = outage(store.set(&entry("key"), None).await);
+    let why = outage(store.set(&[entry("key")], None).await);
     assert!(matches!(why, UnavailableReason::ReadOnly), "{why:?}");
 }

@@ -4,6 +4,7 @@ use bellwether::envelope::{Claim, EntryHeader, Envelope, PayloadKind};
 use bellwether::store::{ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, WriteCondition};
 
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 fn claim() -> Claim {
     Claim::random().unwrap()
@@ -11,7 +12,7 @@ fn claim() -> Claim {
 
 /// A request to recompute an entry, if there is one.
 fn bid(lease: u64) -> ClaimRequest {
-    ClaimRequest { claim: claim(), lease: ms(lease), cold: false, early: 0, seen: None }
+    ClaimRequest { claim: claim(), lease: ms(lease), cold: false, early: 0, seen: None, largest: None, expects_missing: false }
 }
 
 /// A request to compute an entry, even if there is none.
@@ -72,40 +73,40 @@ fn busy(standing: ClaimOutcome) -> Duration {
 }
 
 pub(crate) async fn missing_entry_is_claimed_by_one_caller(store: Shared, name: &str) {
-    assert_eq!(store.claim(name, &bid(LONG)).await.unwrap(), ClaimOutcome::Absent);
+    assert_eq!(store.claim_one(name, &bid(LONG)).await.unwrap(), ClaimOutcome::Absent);
     let bids: Vec<_> = (0..20).map(|_| cold(LONG)).collect();
-    let standings = join_all(bids.iter().map(|bid| store.claim(name, bid))).await;
+    let standings = join_all(bids.iter().map(|bid| store.claim_one(name, bid))).await;
     let (claimed, others): (Vec<_>, Vec<_>) =
         bids.iter().zip(standings).partition(|(_, standing)| matches!(standing, Ok(ClaimOutcome::Yours { stale: None })));
     let [(winner, _)] = &claimed[..] else { panic!("{claimed:?}") };
     for (_, standing) in others {
         assert!(busy(standing.unwrap()) > ms(LONG / 2).duration());
     }
-    assert_eq!(yours(store.claim(name, winner).await.unwrap()), None, "a repeated request should have the same result");
+    assert_eq!(yours(store.claim_one(name, winner).await.unwrap()), None, "a repeated request should have the same result");
     assert!(fill(&store, filling(name, "new", Some(winner.claim), LONG, LONG)).await);
-    assert_eq!(hit(store.claim(name, &cold(LONG)).await.unwrap()), "new");
-    assert_eq!(hit(store.claim(name, &bid(LONG)).await.unwrap()), "new");
+    assert_eq!(hit(store.claim_one(name, &cold(LONG)).await.unwrap()), "new");
+    assert_eq!(hit(store.claim_one(name, &bid(LONG)).await.unwrap()), "new");
 }
 
 pub(crate) async fn claim_ends_with_its_lease(store: Shared, name: &str) {
     let (first, second) = (cold(30), cold(LONG));
-    yours(store.claim(name, &first).await.unwrap());
+    yours(store.claim_one(name, &first).await.unwrap());
     let end = Instant::now() + PATIENCE;
-    while let ClaimOutcome::Busy { lease_left } = store.claim(name, &second).await.unwrap() {
+    while let ClaimOutcome::Busy { lease_left } = store.claim_one(name, &second).await.unwrap() {
         assert!(lease_left <= ms(30).duration() && Instant::now() < end, "a claim of 30 ms does not end");
         sleep(Duration::from_millis(2)).await;
     }
     assert!(!fill(&store, filling(name, "late", Some(first.claim), LONG, LONG)).await);
-    assert!(!store.abandon(ClaimRelease::of(name, first.claim)).await.unwrap());
+    assert!(!store.release_claim(ClaimRelease::of(name, first.claim)).await.unwrap());
     assert!(fill(&store, filling(name, "new", Some(second.claim), LONG, LONG)).await);
 
     // The same applies to a stale value.
     let name = &format!("{name}-due");
     due(&store, name).await;
     let (first, second) = (bid(20), bid(LONG));
-    yours(store.claim(name, &first).await.unwrap());
+    yours(store.claim_one(name, &first).await.unwrap());
     until_due(&store, name).await;
-    assert_eq!(yours(store.claim(name, &second).await.unwrap()).unwrap(), "old");
+    assert_eq!(yours(store.claim_one(name, &second).await.unwrap()).unwrap(), "old");
     assert!(!fill(&store, filling(name, "late", Some(first.claim), LONG, LONG)).await);
     assert!(fill(&store, filling(name, "new", Some(second.claim), LONG, LONG)).await);
     assert_eq!(payload(&store.get(name).await.unwrap().unwrap()), "new");
@@ -113,22 +114,22 @@ pub(crate) async fn claim_ends_with_its_lease(store: Shared, name: &str) {
 
 pub(crate) async fn claim_is_prolonged(store: Shared, name: &str) {
     let holder = cold(2_000);
-    yours(store.claim(name, &holder).await.unwrap());
+    yours(store.claim_one(name, &holder).await.unwrap());
     let prolonging = |key, lease, serves| ClaimRenewal { key, claim: holder.claim, lease: ms(lease), serves };
-    assert!(store.prolong(prolonging(name, LONG, true)).await.unwrap());
-    assert!(busy(store.claim(name, &cold(LONG)).await.unwrap()) > ms(LONG / 2).duration());
+    assert!(store.renew_claim(prolonging(name, LONG, true)).await.unwrap());
+    assert!(busy(store.claim_one(name, &cold(LONG)).await.unwrap()) > ms(LONG / 2).duration());
     assert_eq!(store.delete(&[name.to_owned()]).await.unwrap(), 0);
-    assert!(!store.prolong(prolonging(name, LONG, true)).await.unwrap());
+    assert!(!store.renew_claim(prolonging(name, LONG, true)).await.unwrap());
 
     let other = &format!("{name}-due");
     due(&store, other).await;
-    assert_eq!(yours(store.claim(other, &holder).await.unwrap()).unwrap(), "old");
-    assert!(store.prolong(prolonging(other, LONG, true)).await.unwrap());
+    assert_eq!(yours(store.claim_one(other, &holder).await.unwrap()).unwrap(), "old");
+    assert!(store.renew_claim(prolonging(other, LONG, true)).await.unwrap());
     let expires = EntryHeader::read(&store.get(other).await.unwrap().unwrap()).unwrap().expires.unwrap();
     assert!(expires > store.now() + LONG / 2);
-    assert_eq!(hit(store.claim(other, &cold(LONG)).await.unwrap()), "old");
-    assert!(store.prolong(prolonging(other, LONG, false)).await.unwrap());
-    busy(store.claim(other, &cold(LONG)).await.unwrap());
+    assert_eq!(hit(store.claim_one(other, &cold(LONG)).await.unwrap()), "old");
+    assert!(store.renew_claim(prolonging(other, LONG, false)).await.unwrap());
+    busy(store.claim_one(other, &cold(LONG)).await.unwrap());
     assert!(!store.exists(other).await.unwrap(), "the stale value should have expired");
     assert!(fill(&store, filling(other, "new", Some(holder.claim), LONG, LONG)).await);
 }
@@ -139,15 +140,15 @@ pub(crate) async fn fresh_entry_is_a_hit(store: Shared, name: &str) {
     for bid in
         [bid(LONG), cold(LONG), ClaimRequest { seen: seen.clone(), ..bid(LONG) }, ClaimRequest { early: LONG / 2, ..bid(LONG) }]
     {
-        assert_eq!(hit(store.claim(name, &bid).await.unwrap()), "value");
+        assert_eq!(hit(store.claim_one(name, &bid).await.unwrap()), "value");
     }
     // The reader has seen another value than the current one.
     assert!(fill(&store, filling(name, "other", None, LONG, 2 * LONG)).await);
-    assert_eq!(hit(store.claim(name, &ClaimRequest { seen, ..bid(LONG) }).await.unwrap()), "other");
+    assert_eq!(hit(store.claim_one(name, &ClaimRequest { seen, ..bid(LONG) }).await.unwrap()), "other");
     // An entry can be claimed shortly before it is stale, but only by one caller.
     let early = ClaimRequest { early: 2 * LONG, ..bid(LONG) };
-    assert_eq!(yours(store.claim(name, &early).await.unwrap()).unwrap(), "other");
-    assert_eq!(hit(store.claim(name, &ClaimRequest { claim: claim(), ..early }).await.unwrap()), "other");
+    assert_eq!(yours(store.claim_one(name, &early).await.unwrap()).unwrap(), "other");
+    assert_eq!(hit(store.claim_one(name, &ClaimRequest { claim: claim(), ..early }).await.unwrap()), "other");
 }
 
 pub(crate) async fn stale_entry_is_claimed_by_one_caller_and_served_to_the_others(store: Shared, name: &str) {
@@ -156,7 +157,7 @@ pub(crate) async fn stale_entry_is_claimed_by_one_caller_and_served_to_the_other
         due(&store, name).await;
         let seen = store.get(name).await.unwrap();
         let bids: Vec<_> = (0..20).map(|n| ClaimRequest { seen: seen.clone().filter(|_| n % 2 == 0), ..bid(LONG) }).collect();
-        let standings = join_all(bids.iter().map(|bid| store.claim(name, bid))).await;
+        let standings = join_all(bids.iter().map(|bid| store.claim_one(name, bid))).await;
         let mut claims = 0;
         for standing in standings {
             match standing.unwrap() {
@@ -175,15 +176,15 @@ pub(crate) async fn stale_entry_is_claimed_by_one_caller_and_served_to_the_other
 pub(crate) async fn late_fill_does_not_replace_another_value(store: Shared, name: &str) {
     // The entry is deleted or set during the computation.
     let (first, second) = (cold(LONG), cold(LONG));
-    yours(store.claim(name, &first).await.unwrap());
+    yours(store.claim_one(name, &first).await.unwrap());
     assert_eq!(store.delete(&[name.to_owned()]).await.unwrap(), 0, "a placeholder should not count as an entry");
     assert!(!fill(&store, filling(name, "late", Some(first.claim), LONG, LONG)).await);
     assert_eq!(store.get(name).await.unwrap(), None);
-    yours(store.claim(name, &second).await.unwrap());
-    store.set(&entry(name, "set"), None).await.unwrap();
+    yours(store.claim_one(name, &second).await.unwrap());
+    store.set(&[entry(name, "set")], None).await.unwrap();
     assert!(!fill(&store, filling(name, "late", Some(second.claim), LONG, LONG)).await);
-    assert!(!store.prolong(ClaimRenewal { key: name, claim: second.claim, lease: ms(1), serves: false }).await.unwrap());
-    assert!(!store.abandon(ClaimRelease::of(name, second.claim)).await.unwrap());
+    assert!(!store.renew_claim(ClaimRenewal { key: name, claim: second.claim, lease: ms(1), serves: false }).await.unwrap());
+    assert!(!store.release_claim(ClaimRelease::of(name, second.claim)).await.unwrap());
     assert_eq!(store.get(name).await.unwrap().unwrap(), "set");
     assert_eq!(store.ttl(name).await.unwrap(), Ttl::Persistent);
 }
@@ -201,19 +202,19 @@ pub(crate) async fn late_fill_restores_a_missing_entry(store: Shared, name: &str
     assert!(matches!(store.ttl(name).await.unwrap(), Ttl::Remaining(left) if left <= ms(LONG).duration()));
     // The fill also works if the claim still exists.
     let claimed = &format!("{name}-claimed");
-    yours(store.claim(claimed, &holder).await.unwrap());
+    yours(store.claim_one(claimed, &holder).await.unwrap());
     assert!(fill(&store, late(claimed, holder.claim)).await);
     // The fill never replaces a claim or value of another caller, a failure, or a value that cannot be claimed.
     let other = cold(LONG);
     let computed = &format!("{name}-computed");
-    yours(store.claim(computed, &other).await.unwrap());
+    yours(store.claim_one(computed, &other).await.unwrap());
     assert!(!fill(&store, late(computed, holder.claim)).await);
     assert!(fill(&store, filling(computed, "fresh", Some(other.claim), LONG, LONG)).await);
     assert!(!fill(&store, late(computed, holder.claim)).await);
     assert_eq!(payload(&store.get(computed).await.unwrap().unwrap()), "fresh");
     let failure = Envelope { holds: PayloadKind::Failure, created: 1, ..Envelope::default() }.seal(b"no luck").unwrap();
     for there in [failure, Bytes::new(), Bytes::from_static(b"another program's")] {
-        store.set(&entry(computed, there.clone()), None).await.unwrap();
+        store.set(&[entry(computed, there.clone())], None).await.unwrap();
         assert!(!fill(&store, late(computed, holder.claim)).await);
         assert_eq!(store.get(computed).await.unwrap().unwrap(), there);
     }
@@ -221,13 +222,13 @@ pub(crate) async fn late_fill_restores_a_missing_entry(store: Shared, name: &str
 
 pub(crate) async fn fill_can_be_repeated(store: Shared, name: &str) {
     let holder = cold(LONG);
-    yours(store.claim(name, &holder).await.unwrap());
+    yours(store.claim_one(name, &holder).await.unwrap());
     let new = filling(name, "new", Some(holder.claim), LONG, LONG);
     assert!(fill(&store, new.clone()).await);
     assert!(fill(&store, new.clone()).await, "a repeated request should have the same result");
     // The value may also be one that cannot have a claim.
     let plain = &format!("{name}-plain");
-    yours(store.claim(plain, &holder).await.unwrap());
+    yours(store.claim_one(plain, &holder).await.unwrap());
     let value = entry(plain, Envelope { created: 1, ..Envelope::default() }.seal(b"plain").unwrap());
     let new = FillRequest { entry: value, replaces: WriteCondition::Claimed(holder.claim), due: None, kept: None };
     assert!(fill(&store, new.clone()).await);
@@ -238,29 +239,33 @@ pub(crate) async fn fill_can_be_repeated(store: Shared, name: &str) {
 
 pub(crate) async fn abandoned_claim_can_be_taken(store: Shared, name: &str) {
     let (first, second) = (cold(LONG), cold(LONG));
-    yours(store.claim(name, &first).await.unwrap());
-    assert!(store.abandon(ClaimRelease::of(name, first.claim)).await.unwrap());
-    assert!(!store.abandon(ClaimRelease::of(name, first.claim)).await.unwrap());
-    yours(store.claim(name, &second).await.unwrap());
+    yours(store.claim_one(name, &first).await.unwrap());
+    assert!(store.release_claim(ClaimRelease::of(name, first.claim)).await.unwrap());
+    assert!(!store.release_claim(ClaimRelease::of(name, first.claim)).await.unwrap());
+    yours(store.claim_one(name, &second).await.unwrap());
 
     let name = &format!("{name}-due");
     due(&store, name).await;
-    yours(store.claim(name, &first).await.unwrap());
-    assert!(store.abandon(ClaimRelease::of(name, first.claim)).await.unwrap());
+    yours(store.claim_one(name, &first).await.unwrap());
+    assert!(store.release_claim(ClaimRelease::of(name, first.claim)).await.unwrap());
     assert_eq!(
-        yours(store.claim(name, &second).await.unwrap()).unwrap(),
+        yours(store.claim_one(name, &second).await.unwrap()).unwrap(),
         "old",
         "the stale value should be claimable again at once"
     );
-    assert!(store.abandon(ClaimRelease { rest: Some(ms(LONG)), ..ClaimRelease::of(name, second.claim) }).await.unwrap());
-    assert_eq!(hit(store.claim(name, &first).await.unwrap()), "old", "the stale value should not be claimable during the pause");
+    assert!(store.release_claim(ClaimRelease { rest: Some(ms(LONG)), ..ClaimRelease::of(name, second.claim) }).await.unwrap());
+    assert_eq!(
+        hit(store.claim_one(name, &first).await.unwrap()),
+        "old",
+        "the stale value should not be claimable during the pause"
+    );
 }
 
 pub(crate) async fn abandoned_claim_does_not_prolong_the_value(store: Shared, name: &str) {
     assert!(fill(&store, filling(name, "old", None, 1, 30_000)).await);
     until_due(&store, name).await;
     let (first, second) = (cold(LONG), cold(LONG));
-    let ClaimOutcome::Yours { stale: Some(stale) } = store.claim(name, &first).await.unwrap() else {
+    let ClaimOutcome::Yours { stale: Some(stale) } = store.claim_one(name, &first).await.unwrap() else {
         panic!("the entry is not stale")
     };
     assert!(
@@ -268,41 +273,41 @@ pub(crate) async fn abandoned_claim_does_not_prolong_the_value(store: Shared, na
         "the stale value should be kept as long as the claim"
     );
     let giving_up = |claim, left| ClaimRelease { left, ..ClaimRelease::of(name, claim) };
-    assert!(store.abandon(giving_up(first.claim, stale.kept)).await.unwrap());
+    assert!(store.release_claim(giving_up(first.claim, stale.kept)).await.unwrap());
     assert!(matches!(store.ttl(name).await.unwrap(), Ttl::Remaining(left) if left <= ms(30_000).duration()));
-    let ClaimOutcome::Yours { stale: Some(stale) } = store.claim(name, &second).await.unwrap() else {
+    let ClaimOutcome::Yours { stale: Some(stale) } = store.claim_one(name, &second).await.unwrap() else {
         panic!("the entry is not stale")
     };
     assert!(stale.kept.unwrap() <= ms(30_000).duration(), "{:?} are left", stale.kept);
-    assert!(store.abandon(giving_up(second.claim, Some(Duration::ZERO))).await.unwrap());
+    assert!(store.release_claim(giving_up(second.claim, Some(Duration::ZERO))).await.unwrap());
     assert_eq!(store.get(name).await.unwrap(), None, "the value should have expired");
 
     let name = &format!("{name}-endless");
     assert!(fill(&store, FillRequest { kept: None, ..filling(name, "old", None, 1, 1) }).await);
     until_due(&store, name).await;
-    yours(store.claim(name, &first).await.unwrap());
-    assert!(store.abandon(ClaimRelease::of(name, first.claim)).await.unwrap());
+    yours(store.claim_one(name, &first).await.unwrap());
+    assert!(store.release_claim(ClaimRelease::of(name, first.claim)).await.unwrap());
     assert_eq!(store.ttl(name).await.unwrap(), Ttl::Persistent);
 }
 
 pub(crate) async fn claimed_entry_keeps_its_time_to_live(store: Shared, name: &str) {
     assert!(fill(&store, filling(name, "old", None, 1, 5_000)).await);
     until_due(&store, name).await;
-    yours(store.claim(name, &bid(LONG)).await.unwrap());
+    yours(store.claim_one(name, &bid(LONG)).await.unwrap());
     assert!(matches!(store.ttl(name).await.unwrap(), Ttl::Remaining(left) if left <= ms(5_000).duration()));
     // A caller that would also compute a missing entry needs the stale value until its claim ends.
     let name = &format!("{name}-cold");
     assert!(fill(&store, filling(name, "old", None, 1, 5_000)).await);
     until_due(&store, name).await;
-    yours(store.claim(name, &cold(LONG)).await.unwrap());
+    yours(store.claim_one(name, &cold(LONG)).await.unwrap());
     assert!(matches!(store.ttl(name).await.unwrap(), Ttl::Remaining(left) if left > ms(LONG / 2).duration()));
 }
 
 pub(crate) async fn placeholder_does_not_count_as_an_entry(store: Shared, name: &str) {
-    yours(store.claim(name, &cold(LONG)).await.unwrap());
+    yours(store.claim_one(name, &cold(LONG)).await.unwrap());
     assert!(!store.exists(name).await.unwrap());
     assert_eq!(store.ttl(name).await.unwrap(), Ttl::Absent);
-    assert_eq!(store.claim(name, &bid(LONG)).await.unwrap(), ClaimOutcome::Absent);
+    assert_eq!(store.claim_one(name, &bid(LONG)).await.unwrap(), ClaimOutcome::Absent);
     let placeholder = store.get(name).await.unwrap().unwrap();
     assert_eq!(Envelope::open(name, placeholder.clone()).unwrap().0.holds, PayloadKind::Nothing);
     assert_eq!(store.delete_matching(name, &Glob::any(), &|_| true).await.unwrap(), 0);
@@ -311,14 +316,18 @@ pub(crate) async fn placeholder_does_not_count_as_an_entry(store: Shared, name: 
 
 pub(crate) async fn failure_does_not_count_as_an_entry(store: Shared, name: &str) {
     let holder = cold(LONG);
-    yours(store.claim(name, &holder).await.unwrap());
+    yours(store.claim_one(name, &holder).await.unwrap());
     let failure = Envelope { holds: PayloadKind::Failure, created: 1, ..Envelope::default() }.seal(b"no luck").unwrap();
     let replaces = WriteCondition::Claimed(holder.claim);
     let failed = FillRequest { entry: entry(name, failure), replaces, due: None, kept: Some(ms(LONG)) };
     assert!(fill(&store, failed).await);
     assert!(!store.exists(name).await.unwrap());
     assert_eq!(store.ttl(name).await.unwrap(), Ttl::Absent);
-    assert_eq!(hit(store.claim(name, &cold(LONG)).await.unwrap()), "no luck", "the failure should be served, not computed again");
+    assert_eq!(
+        hit(store.claim_one(name, &cold(LONG)).await.unwrap()),
+        "no luck",
+        "the failure should be served, not computed again"
+    );
     assert_eq!(store.delete(&[name.to_owned()]).await.unwrap(), 0);
     assert_eq!(store.get(name).await.unwrap(), None);
 }
@@ -331,9 +340,9 @@ pub(crate) async fn entry_waiter_is_notified(store: Shared, name: &str) {
         }
     };
     let holder = cold(LONG);
-    let claimed = async || yours(store.claim(name, &holder).await.unwrap());
+    let claimed = async || yours(store.claim_one(name, &holder).await.unwrap());
     claimed().await;
-    assert!(store.abandon(ClaimRelease::of(name, holder.claim)).await.unwrap());
+    assert!(store.release_claim(ClaimRelease::of(name, holder.claim)).await.unwrap());
     notified("given up").await;
     claimed().await;
     store.delete(&[name.to_owned()]).await.unwrap();
@@ -350,7 +359,7 @@ pub(crate) async fn entry_waiter_is_notified(store: Shared, name: &str) {
 pub(crate) async fn many_entries_are_filled_in_one_call(store: Shared, name: &str) {
     let key = |n: usize| format!("{name}-{n}");
     let holder = cold(LONG);
-    yours(store.claim(&key(3), &holder).await.unwrap());
+    yours(store.claim_one(&key(3), &holder).await.unwrap());
     let fillings = |claim: Option<Claim>| (0..50).map(|n| filling(&key(n), "many", claim, LONG, LONG)).collect::<Vec<_>>();
     let filled = store.fill(&fillings(Some(holder.claim))).await;
     assert_eq!(filled.iter().enumerate().filter(|(_, filled)| **filled == Ok(true)).map(|(n, _)| n).collect::<Vec<_>>(), [3]);
@@ -362,11 +371,11 @@ pub(crate) async fn many_entries_are_filled_in_one_call(store: Shared, name: &st
 pub(crate) async fn entry_that_cannot_be_claimed_is_a_hit(store: Shared, name: &str) {
     let plain = Envelope::default().seal(b"plain").unwrap();
     for bytes in [Bytes::from_static(b""), Bytes::from_static(b"another program's"), plain] {
-        store.set(&entry(name, bytes.clone()), None).await.unwrap();
+        store.set(&[entry(name, bytes.clone())], None).await.unwrap();
         for bid in [bid(LONG), cold(LONG), ClaimRequest { seen: Some(bytes.clone()), ..bid(LONG) }] {
-            assert_eq!(store.claim(name, &bid).await.unwrap(), ClaimOutcome::Hit(bytes.clone()));
+            assert_eq!(store.claim_one(name, &bid).await.unwrap(), ClaimOutcome::Hit(bytes.clone()));
         }
-        assert!(!store.prolong(ClaimRenewal { key: name, claim: claim(), lease: ms(1), serves: true }).await.unwrap());
+        assert!(!store.renew_claim(ClaimRenewal { key: name, claim: claim(), lease: ms(1), serves: true }).await.unwrap());
         assert!(!fill(&store, filling(name, "new", Some(claim()), LONG, LONG)).await);
         assert_eq!(store.get(name).await.unwrap().unwrap(), bytes);
         assert!(store.exists(name).await.unwrap());
@@ -375,13 +384,15 @@ pub(crate) async fn entry_that_cannot_be_claimed_is_a_hit(store: Shared, name: &
 }
 
 pub(crate) async fn claim_leaves_out_an_entry_that_is_too_large(store: Shared, name: &str) {
-    assert_eq!(store.claim_within(name, &bid(60_000), 10).await.unwrap(), Ok(ClaimOutcome::Absent));
+    let within = |size| ClaimRequest { largest: Some(size), ..bid(60_000) };
+    assert_eq!(store.claim_one(name, &within(10)).await.unwrap(), ClaimOutcome::Absent);
     fill(&store, filling(name, &"a".repeat(1_000), None, 60_000, 90_000)).await;
     let size = store.get(name).await.unwrap().unwrap().len();
-    assert_eq!(store.claim_within(name, &bid(60_000), size - 1).await.unwrap(), Err(size));
-    assert_eq!(hit(store.claim_within(name, &bid(60_000), size).await.unwrap().unwrap()).len(), 1_000);
+    assert_eq!(store.claim_one(name, &within(size - 1)).await.unwrap(), ClaimOutcome::TooLarge(size));
+    let due = ClaimRequest { early: 120_000, ..within(size - 1) };
+    assert_eq!(store.claim_one(name, &due).await.unwrap(), ClaimOutcome::TooLarge(size), "it should not be claimed either");
+    assert_eq!(hit(store.claim_one(name, &within(size)).await.unwrap()).len(), 1_000);
     // The caller has it already, so nothing has to be sent.
-    let seen = store.get(name).await.unwrap();
-    let known = ClaimRequest { seen, ..bid(60_000) };
-    assert_eq!(hit(store.claim_within(name, &known, 10).await.unwrap().unwrap()).len(), 1_000);
+    let known = ClaimRequest { seen: store.get(name).await.unwrap(), ..within(10) };
+    assert_eq!(hit(store.claim_one(name, &known).await.unwrap()).len(), 1_000);
 }

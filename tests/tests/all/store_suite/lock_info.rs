@@ -126,7 +126,7 @@ pub(crate) async fn held_locks_are_listed_by_prefix(store: Shared, name: &str) {
         let other = LockKeys::for_type(&Prefix::default(), other.name(), LockType::Semaphore).unwrap();
         fence(store.acquire(&other, &token(), None).await.unwrap());
     }
-    store.set(&entry(within("entry").fence(), "1"), None).await.unwrap();
+    store.set(&[entry(within("entry").fence(), "1")], None).await.unwrap();
     let found = store.inspect(LockSelection::Under(&prefix)).await.unwrap();
     assert_eq!(found.len(), expected.len());
     let found: HashSet<_> = found

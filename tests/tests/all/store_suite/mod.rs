@@ -144,6 +144,7 @@ every_store! {
     entries::large_entries_can_be_left_out
     entries::numbers_are_incremented
     entries::entry_is_replaced_if_it_is_unchanged
+    entries::swap_of_several_entries_reports_each_conflict
     entries::entries_are_deleted
     entries::prefix_is_literal
     entries::many_entries_are_deleted_by_pattern

@@ -4,6 +4,7 @@ use bellwether::envelope::{Claim, Envelope, PayloadKind};
 use bellwether::store::{ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, WriteCondition};
 
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 /// The state of a key in the model.
 #[derive(Debug, Clone, PartialEq)]
@@ -116,7 +117,7 @@ fn run_on_model(kept: &mut Option<Stored>, op: &Op) -> Outcome {
 async fn run_on_store(store: &Shared, key: &str, op: &Op) -> Outcome {
     match *op {
         Op::Set(value) => {
-            store.set(&entry(key, sealed(value, None)), None).await.unwrap();
+            store.set(&[entry(key, sealed(value, None))], None).await.unwrap();
             Outcome::Is(true)
         }
         Op::Fill(value, due, replaces) => {
@@ -127,18 +128,19 @@ async fn run_on_store(store: &Shared, key: &str, op: &Op) -> Outcome {
         }
         Op::Claim(claim, cold) => {
             let seen = store.get(key).await.unwrap().filter(|_| cold);
-            let bid = ClaimRequest { claim, lease: ms(LONG), cold, early: 0, seen };
-            match store.claim(key, &bid).await.unwrap() {
+            let bid = ClaimRequest { claim, lease: ms(LONG), cold, early: 0, seen, largest: None, expects_missing: false };
+            match store.claim_one(key, &bid).await.unwrap() {
                 ClaimOutcome::Absent => Outcome::Absent,
                 ClaimOutcome::Hit(bytes) => Outcome::Hit(opened(&bytes).unwrap()),
                 ClaimOutcome::Yours { stale } => Outcome::Yours(stale.map(|stale| opened(&stale.bytes).unwrap())),
                 ClaimOutcome::Busy { .. } => Outcome::Busy,
+                ClaimOutcome::TooLarge(size) => panic!("{size} bytes are too many, although there is no limit"),
             }
         }
         Op::Prolong(claim, serves) => {
-            Outcome::Is(store.prolong(ClaimRenewal { key, claim, lease: ms(LONG), serves }).await.unwrap())
+            Outcome::Is(store.renew_claim(ClaimRenewal { key, claim, lease: ms(LONG), serves }).await.unwrap())
         }
-        Op::Abandon(claim) => Outcome::Is(store.abandon(ClaimRelease::of(key, claim)).await.unwrap()),
+        Op::Abandon(claim) => Outcome::Is(store.release_claim(ClaimRelease::of(key, claim)).await.unwrap()),
         Op::Get => Outcome::Bytes(store.get(key).await.unwrap().and_then(|bytes| opened(&bytes))),
         Op::Exists => Outcome::Is(store.exists(key).await.unwrap()),
         Op::Delete => Outcome::Deleted(store.delete(&[key.to_owned()]).await.unwrap()),

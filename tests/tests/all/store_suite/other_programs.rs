@@ -1,6 +1,7 @@
 //! What a second client of the same servers sees, and the effect of its writes.
 
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_and_locks_of_other_programs_exclude_each_other() {
@@ -68,7 +69,7 @@ async fn foreign_data_under_a_lock_key_is_reported() {
     assert!(foreign(store.acquire(&lock, &token(), None).await.unwrap_err()));
     assert!(foreign(store.release(&lock, Release::of(&token())).await.unwrap_err()));
     assert!(foreign(store.get(lock.key()).await.unwrap_err()));
-    assert!(foreign(store.get_many(&["other".into(), lock.key().into()]).await.unwrap_err()));
+    assert!(foreign(store.get_whole(&["other".into(), lock.key().into()]).await.unwrap_err()));
     assert_eq!(SERVER.command::<u64>(&["LLEN", lock.key()]).unwrap(), 1);
 }
 
@@ -171,8 +172,8 @@ async fn batch_is_one_round_trip() {
     for batch in ["set", "get", "renew", "delete"] {
         let before = reads();
         match batch {
-            "set" => store.set_many(&entries, None).await.unwrap(),
-            "get" => assert!(store.get_many(&keys).await.unwrap().iter().all(Option::is_some)),
+            "set" => store.set(&entries, None).await.unwrap(),
+            "get" => assert!(store.get_whole(&keys).await.unwrap().iter().all(Option::is_some)),
             "renew" => assert!(store.renew(&renewals).await.into_iter().all(|outcome| outcome == Ok(LeaseStatus::No))),
             _ => assert_eq!(store.delete(&keys).await.unwrap(), 200),
         }
@@ -190,9 +191,9 @@ async fn batch_in_a_cluster_is_one_round_trip_per_node() {
     let keys: Vec<_> = entries.iter().map(|entry| entry.key.clone()).collect();
     let primaries = cluster.primaries().unwrap();
     let counts = |name| -> HashMap<u16, u64> { primaries.iter().map(|node| (node.port(), node.info(name).unwrap())).collect() };
-    store.set_many(&entries, None).await.unwrap();
+    store.set(&entries, None).await.unwrap();
     let (reads, commands) = (counts("total_reads_processed"), counts("total_commands_processed"));
-    assert!(store.get_many(&keys).await.unwrap().iter().all(Option::is_some));
+    assert!(store.get_whole(&keys).await.unwrap().iter().all(Option::is_some));
     let (reads_after, commands_after) = (counts("total_reads_processed"), counts("total_commands_processed"));
     for node in &primaries {
         let port = node.port();
@@ -204,9 +205,9 @@ async fn batch_in_a_cluster_is_one_round_trip_per_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn databases_are_separate() {
     let (first, third) = (opened(&SERVER.url()).await, opened(&format!("{}/3", SERVER.url())).await);
-    first.set(&entry("outside-database", "0"), None).await.unwrap();
+    first.set(&[entry("outside-database", "0")], None).await.unwrap();
     assert_eq!(third.get("outside-database").await.unwrap(), None);
-    third.set(&entry("outside-database", "3"), None).await.unwrap();
+    third.set(&[entry("outside-database", "3")], None).await.unwrap();
     assert_eq!(first.get("outside-database").await.unwrap().unwrap(), "0");
     assert_eq!(SERVER.command::<String>(&["GET", "outside-database"]).unwrap(), "0");
 }
@@ -218,7 +219,7 @@ async fn entries_are_spread_over_all_primaries_of_a_cluster() {
     assert_eq!(used.len(), 3);
     for number in 0..50 {
         let key = format!("outside-{number}");
-        store.set(&entry(&key, "x"), None).await.unwrap();
+        store.set(&[entry(&key, "x")], None).await.unwrap();
         assert_eq!(CLUSTER.primary_of(&key).unwrap().command::<String>(&["GET", &key]).unwrap(), "x");
     }
 }

@@ -7,6 +7,7 @@ use bellwether::store::browse::{Browse, HEAD, ScannedDetails, ScannedEntry};
 use bellwether::store::{ClaimOutcome, ClaimRequest, FillRequest, WriteCondition};
 
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 async fn seen(store: &Shared, prefix: &str, pattern: &str, closely: u64) -> HashMap<String, Option<ScannedDetails>> {
     let pattern = Glob::new(pattern).unwrap();
@@ -24,10 +25,10 @@ async fn seen(store: &Shared, prefix: &str, pattern: &str, closely: u64) -> Hash
 pub(crate) async fn scan_returns_all_entries_and_details_of_some(store: Shared, name: &str) {
     let prefix = format!("{name}*:");
     let entries: Vec<_> = (0..2_000).map(|number| entry(&format!("{prefix}{number}"), format!("{number}"))).collect();
-    store.set_many(&entries, None).await.unwrap();
-    store.set(&entry(&format!("{name}x:1"), "outside"), None).await.unwrap();
-    store.set(&entry(&format!("{prefix}1"), vec![7; 100_000]), Some(ms(LONG))).await.unwrap();
-    store.set(&entry(&format!("{prefix}19"), ""), None).await.unwrap();
+    store.set(&entries, None).await.unwrap();
+    store.set(&[entry(&format!("{name}x:1"), "outside")], None).await.unwrap();
+    store.set(&[entry(&format!("{prefix}1"), vec![7; 100_000])], Some(ms(LONG))).await.unwrap();
+    store.set(&[entry(&format!("{prefix}19"), "")], None).await.unwrap();
 
     let met = seen(&store, &prefix, "*", 0).await;
     assert_eq!(met.len(), 2_000);
@@ -51,10 +52,18 @@ pub(crate) async fn scan_recognises_placeholders_and_failures(store: Shared, nam
     let prefix = format!("{name}:");
     let [value, vacant, failed] = ["value", "vacant", "failed"].map(|rest| format!("{prefix}{rest}"));
     let bytes = Envelope::default().seal(b"value").unwrap();
-    store.set(&entry(&value, bytes.clone()), None).await.unwrap();
+    store.set(&[entry(&value, bytes.clone())], None).await.unwrap();
     for key in [&vacant, &failed] {
-        let bid = ClaimRequest { claim: Claim::random().unwrap(), lease: ms(LONG), cold: true, early: 0, seen: None };
-        assert_eq!(store.claim(key, &bid).await.unwrap(), ClaimOutcome::Yours { stale: None });
+        let bid = ClaimRequest {
+            claim: Claim::random().unwrap(),
+            lease: ms(LONG),
+            cold: true,
+            early: 0,
+            seen: None,
+            largest: None,
+            expects_missing: false,
+        };
+        assert_eq!(store.claim_one(key, &bid).await.unwrap(), ClaimOutcome::Yours { stale: None });
     }
     let failure = Envelope { holds: PayloadKind::Failure, ..Envelope::default() }.seal(b"no").unwrap();
     let filling = FillRequest {
@@ -73,14 +82,14 @@ pub(crate) async fn scan_recognises_placeholders_and_failures(store: Shared, nam
     assert_eq!((about(&failed).bytes, about(&failed).head), (52, failure));
     for key in [&vacant, &failed] {
         assert!(matches!(about(key).ttl, Ttl::Remaining(left) if left <= Duration::from_millis(LONG)), "{:?}", about(key));
-        assert_eq!(store.left(key).await.unwrap(), (Ttl::Absent, Vec::new()), "{key} should not exist for readers");
+        assert_eq!(store.ttl_and_tags(key).await.unwrap(), (Ttl::Absent, Vec::new()), "{key} should not exist for readers");
     }
 }
 
 pub(crate) async fn scan_can_be_stopped(store: Shared, name: &str) {
     let prefix = format!("{name}:");
     let entries: Vec<_> = (0..5_000).map(|number| entry(&format!("{prefix}{number}"), "x")).collect();
-    store.set_many(&entries, None).await.unwrap();
+    store.set(&entries, None).await.unwrap();
     let mut met = 0;
     let which = Browse { prefix: &prefix, hint: &Glob::any(), chosen: &|_| true, closely: 0 };
     let mut collect = |batch: Vec<ScannedEntry>| {

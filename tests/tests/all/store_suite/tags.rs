@@ -3,10 +3,11 @@
 use bellwether::envelope::{Claim, Envelope, Generation, Tag, TagState};
 use bellwether::names::{is_tag, tag_key};
 use bellwether::store::{
-    ClaimOutcome, ClaimRequest, FillRequest, INVALIDATION_RETENTION, TagRequest, TagVersion, WriteCondition,
+    ClaimOutcome, ClaimRequest, DiscardRequest, FillRequest, INVALIDATION_RETENTION, TagRequest, TagVersion, WriteCondition,
 };
 
 use super::*;
+use crate::entry_calls::EntryCalls as _;
 
 fn generation() -> Generation {
     Generation::random().unwrap()
@@ -104,45 +105,53 @@ pub(crate) async fn many_tags_are_read_in_one_call(store: Shared, name: &str) {
 }
 
 pub(crate) async fn remaining_time_is_returned_with_the_tags(store: Shared, name: &str) {
-    assert_eq!(store.left(name).await.unwrap(), (Ttl::Absent, Vec::new()));
-    store.set(&entry(name, "plain"), None).await.unwrap();
-    assert_eq!(store.left(name).await.unwrap(), (Ttl::Persistent, Vec::new()));
+    assert_eq!(store.ttl_and_tags(name).await.unwrap(), (Ttl::Absent, Vec::new()));
+    store.set(&[entry(name, "plain")], None).await.unwrap();
+    assert_eq!(store.ttl_and_tags(name).await.unwrap(), (Ttl::Persistent, Vec::new()));
     let name_of = |n: u8| char::from(b'a' + n).to_string().repeat(128);
     let tags: Vec<_> = (0..16).map(|n| Tag { name: name_of(n), generation: generation() }).collect();
     for (count, expire) in [(1, None), (16, Some(ms(LONG)))] {
         let bytes = Envelope::default().seal_with(&tags[..count], &[7; 100]).unwrap();
-        store.set(&entry(name, bytes), expire).await.unwrap();
-        let (left, found) = store.left(name).await.unwrap();
+        store.set(&[entry(name, bytes)], expire).await.unwrap();
+        let (left, found) = store.ttl_and_tags(name).await.unwrap();
         assert_eq!(found, tags[..count]);
         assert_eq!(left == Ttl::Persistent, expire.is_none());
         assert!(store.exists(name).await.unwrap());
     }
     // These bytes begin like an envelope with tags, but are none.
-    store.set(&entry(name, &b"\x8bbwe\x03 and then it goes on, for as long as a header is"[..]), None).await.unwrap();
-    assert_eq!(store.left(name).await.unwrap(), (Ttl::Persistent, Vec::new()));
+    store.set(&[entry(name, &b"\x8bbwe\x03 and then it goes on, for as long as a header is"[..])], None).await.unwrap();
+    assert_eq!(store.ttl_and_tags(name).await.unwrap(), (Ttl::Persistent, Vec::new()));
 }
 
 pub(crate) async fn entry_is_discarded_only_if_it_is_unchanged(store: Shared, name: &str) {
     let (one, other) = (tagged(name, "one", None), tagged(name, "other", None));
-    store.set(&other, None).await.unwrap();
-    store.discard(name, &one.bytes).await.unwrap();
+    store.set(std::slice::from_ref(&other), None).await.unwrap();
+    store.discard(DiscardRequest::of(name, &one.bytes)).await.unwrap();
     assert_eq!(store.get(name).await.unwrap().unwrap(), other.bytes);
     let mut watch = store.watch_entry(name).await.unwrap();
-    store.discard(name, &other.bytes).await.unwrap();
+    store.discard(DiscardRequest::of(name, &other.bytes)).await.unwrap();
     assert_eq!(store.get(name).await.unwrap(), None);
     assert!(has_no_notification(&mut watch).await, "there was no claim, so no waiter should be notified");
-    store.discard(name, &other.bytes).await.unwrap();
+    store.discard(DiscardRequest::of(name, &other.bytes)).await.unwrap();
     // An entry with a claim can be discarded too, and its waiters are notified.
     let due = tagged(name, "due", Some(1));
-    store.set(&due, None).await.unwrap();
-    let bid = ClaimRequest { claim: Claim::random().unwrap(), lease: ms(LONG), cold: false, early: 0, seen: None };
-    assert!(matches!(store.claim(name, &bid).await.unwrap(), ClaimOutcome::Yours { stale: Some(_) }));
-    store.discard(name, &due.bytes).await.unwrap();
+    store.set(std::slice::from_ref(&due), None).await.unwrap();
+    let bid = ClaimRequest {
+        claim: Claim::random().unwrap(),
+        lease: ms(LONG),
+        cold: false,
+        early: 0,
+        seen: None,
+        largest: None,
+        expects_missing: false,
+    };
+    assert!(matches!(store.claim_one(name, &bid).await.unwrap(), ClaimOutcome::Yours { stale: Some(_) }));
+    store.discard(DiscardRequest::of(name, &due.bytes)).await.unwrap();
     assert!(timeout(PATIENCE, watch.next()).await.is_ok());
     assert_eq!(store.get(name).await.unwrap(), None);
     for bytes in ["", "plain", "another program's text, which is as long as a header would be, or longer"] {
-        store.set(&entry(name, bytes), None).await.unwrap();
-        store.discard(name, &Bytes::from(bytes)).await.unwrap();
+        store.set(&[entry(name, bytes)], None).await.unwrap();
+        store.discard(DiscardRequest::of(name, &Bytes::from(bytes))).await.unwrap();
         assert!(store.exists(name).await.unwrap(), "data of other programs should stay");
     }
 }
@@ -158,14 +167,22 @@ pub(crate) async fn tagged_entry_is_claimed_and_filled_like_any_other(store: Sha
     assert!(filled(filling("old", WriteCondition::Anything, 1)).await);
     sleep(Duration::from_millis(5)).await;
     let seen = store.get(name).await.unwrap();
-    let bid = |seen| ClaimRequest { claim: Claim::random().unwrap(), lease: ms(LONG), cold: false, early: 0, seen };
+    let bid = |seen| ClaimRequest {
+        claim: Claim::random().unwrap(),
+        lease: ms(LONG),
+        cold: false,
+        early: 0,
+        seen,
+        largest: None,
+        expects_missing: false,
+    };
     let (mine, theirs) = (bid(seen.clone()), bid(seen.clone()));
-    let ClaimOutcome::Yours { stale: Some(stale) } = store.claim(name, &mine).await.unwrap() else {
+    let ClaimOutcome::Yours { stale: Some(stale) } = store.claim_one(name, &mine).await.unwrap() else {
         panic!("the stale entry should be claimable")
     };
     let payload = |bytes: &Bytes| Envelope::open(name, bytes.clone()).unwrap().1;
     assert_eq!(payload(&stale.bytes), "old");
-    let ClaimOutcome::Hit(bytes) = store.claim(name, &theirs).await.unwrap() else {
+    let ClaimOutcome::Hit(bytes) = store.claim_one(name, &theirs).await.unwrap() else {
         panic!("the claimed entry should be served")
     };
     assert_eq!(payload(&bytes), "old");
@@ -175,7 +192,7 @@ pub(crate) async fn tagged_entry_is_claimed_and_filled_like_any_other(store: Sha
     assert!(filled(new.clone()).await);
     assert!(filled(new.clone()).await, "a repeated request should have the same result");
     assert_eq!(payload(&store.get(name).await.unwrap().unwrap()), "new");
-    assert!(matches!(store.claim(name, &theirs).await.unwrap(), ClaimOutcome::Hit(_)));
+    assert!(matches!(store.claim_one(name, &theirs).await.unwrap(), ClaimOutcome::Hit(_)));
 }
 
 pub(crate) async fn delete_matching_invalidates_tags_and_does_not_count_them(store: Shared, name: &str) {
@@ -183,10 +200,10 @@ pub(crate) async fn delete_matching_invalidates_tags_and_does_not_count_them(sto
     let tags: Vec<_> = (0..20).map(|n| tagging(&tag_key(&entries, &format!("tag {n}")), None)).collect();
     store.tag(&tags).await.unwrap();
     let plain: Vec<_> = (0..20).map(|n| entry(&format!("{entries}{n}"), "x")).collect();
-    store.set_many(&plain, None).await.unwrap();
+    store.set(&plain, None).await.unwrap();
     assert_eq!(store.delete_matching(&entries, &Glob::any(), &|rest| !is_tag(rest)).await.unwrap(), 20);
     assert!(store.invalidate(&tags[7].key).await.unwrap());
-    store.set_many(&plain, None).await.unwrap();
+    store.set(&plain, None).await.unwrap();
     assert_eq!(store.delete_matching(&entries, &Glob::any(), &|_| true).await.unwrap(), 20);
     // A value that is being computed may be about to use one of the tags.
     assert!(store.tag(&tags).await.unwrap().iter().all(|tag| tag.invalidated.is_some()));

@@ -6,6 +6,7 @@ use bellwether::{Cache, Caches};
 
 use super::*;
 use crate::cbor_calls::CborCalls as _;
+use crate::entry_calls::EntryCalls as _;
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -158,7 +159,7 @@ pub(super) async fn update_of_a_wrong_entry_changes_nothing(store: Shared, name:
     }
     assert_eq!(cache.increment("least", i64::MIN, None).await, Ok(i64::MIN));
     assert_eq!(cache.increment("least", i64::MAX, None).await, Ok(-1));
-    store.set(&Entry { key: key.clone(), bytes: "7".into() }, None).await.unwrap();
+    store.set(&[Entry { key: key.clone(), bytes: "7".into() }], None).await.unwrap();
     assert!(matches!(cache.set_if_absent("k", &1, None).await, Err(Error::Corrupt(_))));
     assert_eq!(store.get(&key).await, Ok(Some("7".into())));
 }
@@ -192,7 +193,7 @@ pub(super) async fn rate_limiter_allows_after_its_wait_and_leaves_no_key(store: 
     sleep(Duration::from_millis(25)).await;
     let key = format!("cache:{name}:{{}}rate:3/50/1:k");
     assert_eq!(store.get(&key).await, Ok(None));
-    store.set(&Entry { key, bytes: "twelve bytes".into() }, None).await.unwrap();
+    store.set(&[Entry { key, bytes: "twelve bytes".into() }], None).await.unwrap();
     assert!(matches!(limiter.take("k", 1).await, Err(Error::Corrupt(_))));
 
     let longest = caches.rate_limiter(name, Rate::new(u32::MAX, bellwether::clock::MAX_TIME)).unwrap();

@@ -20,7 +20,7 @@ pub(crate) async fn grant_reaches_all_watches(store: Shared, name: &str) {
     let waiter = store.queue(&lock).await;
     assert_eq!(store.release(&lock, Release::of(&mine)).await.unwrap(), ReleaseOutcome::Now);
     for watch in &mut watches {
-        match timeout(PATIENCE, next_but_calls(&mut watch)).await.unwrap() {
+        match timeout(PATIENCE, next_but_calls(watch)).await.unwrap() {
             Notification::Granted { token, fence, .. } => assert!(token == waiter && fence > first),
             other => panic!("{other:?} instead of a grant"),
         }

@@ -33,7 +33,12 @@ async fn run(workload: Workload, way: Way) -> Outcome {
                     let (seen, new) = (store.get("k").await.unwrap(), number.to_string().into());
                     sleep(delay).await;
                     let new = Replacement::NewExpiry { bytes: &new, due: None, kept: None };
-                    if store.swap(SwapRequest { key: "k", seen: seen.as_ref(), is_exact: true, new }).await.unwrap() {
+                    if store
+                        .swap(&[SwapRequest { key: "k", seen: seen.as_ref(), is_exact: true, new, if_held: None }])
+                        .await
+                        .unwrap()
+                        .is_empty()
+                    {
                         break true;
                     }
                 },

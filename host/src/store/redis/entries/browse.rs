@@ -6,10 +6,8 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use redis::Value;
-use tokio::sync::mpsc;
 
 use crate::envelope::has_no_value;
-use crate::glob::Glob;
 use crate::store::Ttl;
 use crate::store::browse::{Browse, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::redis::RedisStore;
@@ -38,22 +36,8 @@ pub(crate) async fn browse(store: &RedisStore, which: Browse<'_>, callback: Scan
         over: AtomicBool::new(false),
         callback: Mutex::new(callback),
     };
-    scan(&store.executor, which.prefix, which.hint, &listing).await
-}
-
-pub(super) async fn scan(executor: &Executor, prefix: &str, hint: &Glob, visitor: &impl Visitor) -> Result<(), RequestError> {
-    sweep(executor, prefix, &format!("{}{}", escaped(prefix), hint.as_redis_pattern()), visitor).await
-}
-
-impl Visitor for mpsc::Sender<Vec<String>> {
-    async fn visit(&self, keys: Vec<String>) -> Result<(), RequestError> {
-        _ = self.send(keys).await;
-        Ok(())
-    }
-
-    fn is_over(&self) -> bool {
-        self.is_closed()
-    }
+    let pattern = format!("{}{}", escaped(which.prefix), which.hint.as_redis_pattern());
+    sweep(&store.executor, which.prefix, &pattern, &listing).await
 }
 
 impl Visitor for Listing<'_> {
@@ -72,8 +56,8 @@ impl Visitor for Listing<'_> {
         } else {
             keys.into_iter().map(|key| ScannedEntry { key, about: None }).collect()
         };
-        let mut callback = self.callback.lock().unwrap_or_else(PoisonError::into_inner);
-        if (*callback)(seen) == ControlFlow::Break(()) {
+        let answer = (*self.callback.lock().unwrap_or_else(PoisonError::into_inner))(seen);
+        if answer.await == ControlFlow::Break(()) {
             self.over.store(true, Ordering::Relaxed);
         }
         Ok(())

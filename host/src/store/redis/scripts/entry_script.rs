@@ -1,6 +1,5 @@
 //! Requests that run a script on an entry or a tag, and their replies.
 
-use std::fmt;
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
@@ -8,18 +7,19 @@ use redis::{Cmd, Value};
 
 use super::{Script, time_or_none};
 use crate::clock::{Millis, millis};
-use crate::envelope::{CLAIMABLE_HEADER, Claim, EntryHeader, Envelope, Generation, Tag, tag_section, tags};
+use crate::envelope::{CLAIMABLE_HEADER, Claim, EntryHeader, Envelope, Generation, StageId, Tag, tag_section, tags};
 use crate::store::redis::connection::request_error::{RequestError, integer, time_left, unexpected_reply};
 use crate::store::{
-    AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, INVALIDATION_RETENTION, Replacement,
-    StaleValue, SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, WriteCondition,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Counter, DiscardRequest, FillRequest, INVALIDATION_RETENTION,
+    IncrementRequest, Replacement, StaleValue, SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl,
+    WriteCondition,
 };
 
 /// A script on one entry or tag. Those that notify waiters have the publish command.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum EntryScript<'a> {
-    /// See `entry_claim.lua`. The number is the size of the largest entry that may be sent.
-    Claim(&'a str, &'a ClaimRequest, Option<usize>),
+    /// See `entry_claim.lua`.
+    Claim(&'a str, &'a ClaimRequest),
     /// See `entry_fill.lua`.
     Fill(&'a FillRequest, &'static str),
     /// See `entry_fill_many.lua`. Each value has a claim.
@@ -30,18 +30,14 @@ pub(crate) enum EntryScript<'a> {
     Abandon(ClaimRelease<'a>, &'static str),
     /// See `entry_delete.lua`.
     Delete(&'a str, &'static str),
-    /// See `entry_discard.lua`. The bytes are those of the entry to delete. The condition is for `if_invalidated.lua`.
-    Discard(&'a str, &'a Bytes, &'static str, Option<&'a Condition<'a>>),
+    /// See `entry_discard.lua` and `if_invalidated.lua`.
+    Discard(&'a DiscardRequest<'a>, &'static str),
     /// See `entry_ttl.lua`.
     Ttl(&'a str),
-    /// See `entry_increment.lua`.
-    Increment(&'a str, i64, Option<Millis>),
-    /// See `entry_swap.lua`. The condition is for `if_held.lua`.
-    Swap(&'a SwapRequest<'a>, &'static str, Option<&'a Condition<'a>>),
-    /// See `entry_add.lua`.
-    Add(&'a str, &'a AddRequest),
-    /// See `entry_add_claimable.lua`.
-    AddClaimable(&'a str, &'a AddRequest, &'a [Tag], &'static str),
+    /// See `entry_increment.lua`, `entry_add.lua` and `entry_add_claimable.lua`.
+    Increment(&'a IncrementRequest<'a>, &'static str),
+    /// See `entry_swap.lua` and `if_held.lua`.
+    Swap(&'a SwapRequest<'a>, &'static str),
     /// See `entry_touch.lua`.
     Touch(&'a str, &'a TouchRequest),
     /// See `rate_take.lua`.
@@ -52,37 +48,27 @@ pub(crate) enum EntryScript<'a> {
     Invalidate(&'a str),
 }
 
-/// A second key, which a script compares with a token or a generation before it begins.
-pub(crate) struct Condition<'a> {
-    pub(crate) key: &'a str,
-    pub(crate) value: &'a [u8],
-}
-
-/// A token is a secret.
-impl fmt::Debug for Condition<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Condition").field("key", &self.key).finish_non_exhaustive()
-    }
-}
-
 impl<'a> EntryScript<'a> {
-    pub(crate) fn condition(self) -> Option<&'a Condition<'a>> {
-        if let Self::Discard(.., condition) | Self::Swap(.., condition) = self { condition } else { None }
+    /// Whether it compares a second key with a token or a generation before it begins.
+    pub(crate) fn has_condition(self) -> bool {
+        matches!(
+            self,
+            Self::Discard(DiscardRequest { unless_current: Some(_), .. }, _)
+                | Self::Swap(SwapRequest { if_held: Some(_), .. }, _)
+        )
     }
 
     pub(crate) fn key(self) -> &'a str {
         match self {
             Self::Claim(key, ..)
-            | Self::Increment(key, ..)
             | Self::Delete(key, _)
-            | Self::Discard(key, ..)
             | Self::Ttl(key)
-            | Self::Add(key, _)
-            | Self::AddClaimable(key, ..)
             | Self::Touch(key, _)
             | Self::Take(key, _)
             | Self::Invalidate(key) => key,
-            Self::Swap(swap, ..) => swap.key,
+            Self::Increment(increment, _) => increment.key,
+            Self::Discard(discard, _) => discard.key,
+            Self::Swap(swap, _) => swap.key,
             Self::Tag(tag) => &tag.key,
             Self::Fill(fill, _) => &fill.entry.key,
             Self::FillMany(fills, _) => fills.first().map_or("", |fill| &fill.entry.key),
@@ -99,14 +85,16 @@ impl<'a> EntryScript<'a> {
             Self::Renew(_) => &super::ENTRY_RENEW,
             Self::Abandon(..) => &super::ENTRY_ABANDON,
             Self::Delete(..) => &super::ENTRY_DELETE,
-            Self::Discard(.., None) => &super::ENTRY_DISCARD,
-            Self::Discard(..) => &super::ENTRY_DISCARD_IF_INVALIDATED,
+            Self::Discard(..) if self.has_condition() => &super::ENTRY_DISCARD_IF_INVALIDATED,
+            Self::Discard(..) => &super::ENTRY_DISCARD,
             Self::Ttl(_) => &super::ENTRY_TTL,
-            Self::Increment(..) => &super::ENTRY_INCREMENT,
-            Self::Swap(.., None) => &super::ENTRY_SWAP,
-            Self::Swap(..) => &super::ENTRY_SWAP_IF_HELD,
-            Self::Add(..) => &super::ENTRY_ADD,
-            Self::AddClaimable(..) => &super::ENTRY_ADD_CLAIMABLE,
+            Self::Increment(increment, _) => match increment.counter {
+                Counter::Bare => &super::ENTRY_INCREMENT,
+                Counter::Plain(_) => &super::ENTRY_ADD,
+                Counter::Claimable(..) => &super::ENTRY_ADD_CLAIMABLE,
+            },
+            Self::Swap(..) if self.has_condition() => &super::ENTRY_SWAP_IF_HELD,
+            Self::Swap(..) => &super::ENTRY_SWAP,
             Self::Touch(..) => &super::ENTRY_TOUCH,
             Self::Take(..) => &super::RATE_TAKE,
             Self::Tag(_) => &super::TAG_BEGIN,
@@ -123,16 +111,13 @@ impl<'a> EntryScript<'a> {
         };
         let mut command = Cmd::with_capacity(12, 192 + self.key().len() + payload);
         command.arg("EVALSHA").arg(self.script().digest()).arg(self.script().keys).arg(self.key());
-        if let Some(Condition { key, value }) = self.condition() {
-            command.arg(key).arg(value);
-        }
         match self {
-            Self::Claim(_, ClaimRequest { claim, lease, cold, early, seen }, size) => {
+            Self::Claim(_, ClaimRequest { claim, lease, cold, early, seen, largest, .. }) => {
                 command.arg(&claim.to_bytes()).arg(lease.millis());
                 command.arg(&placeholder(cold.then_some(*claim))[..]);
                 let identity = seen.as_ref().and_then(|seen| EntryHeader::identity(seen));
                 command.arg(*early).arg(identity.as_ref().map_or(&[][..], |identity| &identity[..]));
-                match size {
+                match largest {
                     Some(size) => command.arg(size),
                     None => command.arg(""),
                 };
@@ -166,26 +151,16 @@ impl<'a> EntryScript<'a> {
             Self::Delete(_, publish) => {
                 command.arg(publish);
             }
-            Self::Discard(_, seen, publish, _) => {
+            Self::Discard(DiscardRequest { seen, unless_current, .. }, publish) => {
+                if let Some((tag, generation)) = unless_current {
+                    command.arg(tag).arg(&generation.to_bytes());
+                }
                 let identity = EntryHeader::identity(seen);
                 command.arg(identity.as_ref().map_or(&[][..], |identity| &identity[..])).arg(publish);
             }
             Self::Ttl(_) | Self::FillMany(..) => {}
-            Self::Increment(_, by, expire) => {
-                command.arg(by);
-                time_or_none(&mut command, expire);
-            }
-            Self::Swap(swap, publish, _) => swap_arguments(&mut command, swap, publish),
-            Self::Add(_, add) => {
-                add_arguments(&mut command, add, &add.envelope.seal(&[]).unwrap_or_default());
-                time_or_none(&mut command, add.kept);
-            }
-            Self::AddClaimable(_, add, tags, publish) => {
-                // Any expiry gives an envelope without tags the version 2.
-                let empty = Envelope { expires: Some(1), ..add.envelope }.seal_with(tags, &[]).unwrap_or_default();
-                add_arguments(&mut command, add, &empty);
-                command.arg(empty.get(CLAIMABLE_HEADER..).unwrap_or_default()).arg(publish);
-            }
+            Self::Increment(increment, publish) => increment_arguments(&mut command, increment, publish),
+            Self::Swap(swap, publish) => swap_arguments(&mut command, swap, publish),
             Self::Touch(_, TouchRequest { due, kept, tags }) => {
                 time_or_none(&mut command, *kept);
                 time_or_none(&mut command, *due);
@@ -206,7 +181,10 @@ impl<'a> EntryScript<'a> {
     }
 }
 
-fn swap_arguments(command: &mut Cmd, &SwapRequest { seen, is_exact, new, .. }: &SwapRequest<'_>, publish: &str) {
+fn swap_arguments(command: &mut Cmd, &SwapRequest { seen, is_exact, new, if_held, .. }: &SwapRequest<'_>, publish: &str) {
+    if let Some((lock, token)) = if_held {
+        command.arg(lock.key()).arg(token.as_str());
+    }
     let [read, bytes] = [seen, new.bytes()].map(|bytes| bytes.map_or(&[][..], |bytes| &bytes[..]));
     command.arg(read).arg(bytes).arg(publish);
     let is_claimed = EntryHeader::read(read).is_some_and(|header| header.claim.is_some());
@@ -226,11 +204,28 @@ fn swap_arguments(command: &mut Cmd, &SwapRequest { seen, is_exact, new, .. }: &
     }
 }
 
+fn increment_arguments(command: &mut Cmd, &IncrementRequest { by, counter, kept, .. }: &IncrementRequest<'_>, publish: &str) {
+    match counter {
+        Counter::Bare => time_or_none(command.arg(by), kept),
+        Counter::Plain(envelope) => {
+            counter_arguments(command, by, envelope, &envelope.seal(&[]).unwrap_or_default());
+            time_or_none(command, kept);
+        }
+        Counter::Claimable(envelope, tags) => {
+            // Any expiry gives an envelope without tags the version 2.
+            let empty = Envelope { expires: Some(1), ..envelope }.seal_with(tags, &[]).unwrap_or_default();
+            counter_arguments(command, by, envelope, &empty);
+            command.arg(empty.get(CLAIMABLE_HEADER..).unwrap_or_default()).arg(publish);
+        }
+    }
+}
+
 /// The arguments of `counter.lua`. `empty` is the counter's envelope without a payload.
-fn add_arguments(command: &mut Cmd, AddRequest { by, envelope, is_text, .. }: &AddRequest, empty: &[u8]) {
+fn counter_arguments(command: &mut Cmd, by: i64, envelope: Envelope, empty: &[u8]) {
     // The fields before `created`.
     let begin = empty.get(..14).unwrap_or_default();
-    command.arg(begin).arg(crc32fast::hash(begin)).arg(by).arg(envelope.created).arg(if *is_text { "text" } else { "" });
+    let form = if envelope.serializer == StageId::CBOR { "" } else { "text" };
+    command.arg(begin).arg(crc32fast::hash(begin)).arg(by).arg(envelope.created).arg(form);
 }
 
 /// Parses the reply of `entry_touch.lua`.
@@ -293,8 +288,8 @@ pub(crate) fn placeholder(claim: Option<Claim>) -> Bytes {
     claim.and_then(|claim| Envelope::vacant(claim).seal(&[]).ok()).unwrap_or_default()
 }
 
-/// Parses the reply of `entry_claim.lua`: what came of the claim, or the size of an entry that was too large to be sent.
-pub(crate) fn claim_outcome(reply: Value, request: &ClaimRequest) -> Result<Result<ClaimOutcome, usize>, RequestError> {
+/// Parses the reply of `entry_claim.lua`.
+pub(crate) fn claim_outcome(reply: Value, request: &ClaimRequest) -> Result<ClaimOutcome, RequestError> {
     let Value::Array(mut parts) = reply else { return Err(unexpected_reply("the state of an entry", &reply)) };
     let sent = match parts.pop() {
         Some(Value::BulkString(bytes)) => Some(Bytes::from(bytes)),
@@ -309,16 +304,16 @@ pub(crate) fn claim_outcome(reply: Value, request: &ClaimRequest) -> Result<Resu
         bytes.ok_or_else(|| RequestError::Unexpected("the reply leaves out the bytes of an entry".into()))
     };
     match parts.as_slice() {
-        [Value::Int(0)] => Ok(Ok(ClaimOutcome::Absent)),
-        [Value::Int(1)] => Ok(Ok(ClaimOutcome::Hit(bytes()?))),
-        [Value::Int(2)] => Ok(Ok(ClaimOutcome::Yours { stale: None })),
+        [Value::Int(0)] => Ok(ClaimOutcome::Absent),
+        [Value::Int(1)] => Ok(ClaimOutcome::Hit(bytes()?)),
+        [Value::Int(2)] => Ok(ClaimOutcome::Yours { stale: None }),
         [Value::Int(2), Value::Int(kept)] => {
-            Ok(Ok(ClaimOutcome::Yours { stale: Some(StaleValue { bytes: bytes()?, kept: time_left(*kept) }) }))
+            Ok(ClaimOutcome::Yours { stale: Some(StaleValue { bytes: bytes()?, kept: time_left(*kept) }) })
         }
         [Value::Int(3), Value::Int(left)] => {
-            Ok(Ok(ClaimOutcome::Busy { lease_left: Duration::from_millis(u64::try_from(*left).unwrap_or(0)) }))
+            Ok(ClaimOutcome::Busy { lease_left: Duration::from_millis(u64::try_from(*left).unwrap_or(0)) })
         }
-        [Value::Int(4), Value::Int(size)] => Ok(Err(usize::try_from(*size).unwrap_or(usize::MAX))),
+        [Value::Int(4), Value::Int(size)] => Ok(ClaimOutcome::TooLarge(usize::try_from(*size).unwrap_or(usize::MAX))),
         _ => Err(unexpected_reply("the state of an entry", &Value::Array(parts))),
     }
 }

@@ -69,9 +69,9 @@ impl Request<'_> {
             // It deletes only the entry that its caller has read.
             Self::Entry(EntryScript::Discard(..)) => Same,
             // A second copy could undo another client's write, or count twice.
-            Self::Set(..) | Self::Entry(EntryScript::Fill(..) | EntryScript::Increment(..) | EntryScript::Take(..)) => Never,
+            Self::Set(..) | Self::Entry(EntryScript::Fill(..) | EntryScript::Take(..)) => Never,
             // A second copy would count twice. It changes `created`, so a swap that has read the entry before it fails.
-            Self::Entry(EntryScript::Add(..) | EntryScript::AddClaimable(..)) => Never,
+            Self::Entry(EntryScript::Increment(..)) => Never,
             // A second copy could undo the expiry of a later write. So can a late one, as a late set replaces its value.
             Self::Entry(EntryScript::Touch(..)) => Never,
             // A second copy would report a conflict with the first, and the caller would apply its change twice. A late one needs the

@@ -224,7 +224,7 @@ impl<'a> Request<'a> {
     /// Whether it has the keys of several slots, which only a server with all keys can serve.
     pub(crate) fn needs_all_keys(&self) -> bool {
         matches!(self, Self::Batch(_) | Self::Entry(EntryScript::FillMany(..)))
-            || matches!(self, Self::Entry(script) if script.condition().is_some())
+            || matches!(self, Self::Entry(script) if script.has_condition())
     }
 
     /// Whether this reply says that a lock or a claim has ended. The script has not written anything then, so a replica gives it too.
