@@ -59,7 +59,7 @@ impl ConfiguredStore {
 
     pub(super) fn check(&self) -> Result<(), Error> {
         // The program may get a password from elsewhere.
-        self.builder.clone().checked_address(true).map(drop)
+        self.builder.checked_address(true).map(drop)
     }
 
     pub(super) fn builder(&self) -> Result<StoreBuilder, Error> {

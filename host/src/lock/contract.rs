@@ -128,7 +128,8 @@ impl AnyLock {
 
     /// A lock and its guard each use as much quota as that many locks of one name.
     #[must_use]
-    pub fn name_count(&self) -> usize {
+    #[cfg(feature = "component")]
+    pub(crate) fn name_count(&self) -> usize {
         match self {
             Self::OneName(_) => 1,
             Self::ManyNames(lock) => lock.names().count(),
@@ -173,7 +174,8 @@ impl AnyGuard {
     }
 
     #[must_use]
-    pub fn name_count(&self) -> usize {
+    #[cfg(feature = "component")]
+    pub(crate) fn name_count(&self) -> usize {
         match self {
             Self::OneName(_) => 1,
             Self::ManyNames(guard) => guard.names().count(),

@@ -46,7 +46,7 @@ pub use credentials::{Credentials, CredentialsProvider, password_of};
 
 /// A parsed address of a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Address {
+pub(crate) enum Address {
     /// A store in this process.
     Memory,
     /// A store on Redis.
@@ -54,27 +54,10 @@ pub enum Address {
 }
 
 impl Address {
-    /// Parses an address. Uses neither the network nor the file system.
-    ///
-    /// # Errors
-    /// [`Invalid::StoreUrl`], which names the problem and shows no password. It is also returned for settings that this type cannot hold,
-    /// such as `verify` and `server_name`, and for a user without a password:
-    /// [`StoreBuilder`](crate::store::StoreBuilder) accepts these.
-    pub fn parse(text: &str) -> Result<Self, Error> {
-        let (address, security) = Self::parse_whole(text, None, false)?;
-        match &address {
-            Self::Redis(redis) if security != Security::from(&**redis) => {
-                let why = "has TLS parameters that `Address::parse` does not support: open the store with `StoreBuilder`".into();
-                Err(Invalid::StoreUrl { url: parse::without_secrets(text), why }.into())
-            }
-            _ => Ok(address),
-        }
-    }
-
-    /// Parses all settings of an address. `user` and `has_password` tell which credentials are given separately.
-    pub(in crate::store) fn parse_whole(text: &str, user: Option<&str>, has_password: bool) -> Result<(Self, Security), Error> {
+    /// Parses an address. `user` and `has_password` tell which credentials are given separately. An error shows no password.
+    pub(in crate::store) fn parse(text: &str, user: Option<&str>, has_password: bool) -> Result<Self, Error> {
         let refuse = |why: String| Error::from(Invalid::StoreUrl { url: parse::without_secrets(text), why });
-        let (address, security) = parse::parse(text).map_err(refuse)?;
+        let address = parse::parse(text).map_err(refuse)?;
         if let Self::Redis(redis) = &address
             && (user.is_some() || redis.login.user.is_some())
             && !has_password
@@ -82,7 +65,7 @@ impl Address {
         {
             return Err(refuse(NO_PASSWORD.into()));
         }
-        Ok((address, security))
+        Ok(address)
     }
 }
 
@@ -91,17 +74,19 @@ const NO_PASSWORD: &str =
 
 /// Where a store on Redis is, and how to log in there.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RedisAddress {
+pub(crate) struct RedisAddress {
     /// How the servers are organized.
-    pub topology: Topology,
+    pub(crate) topology: Topology,
     /// The server, the Sentinels, or some nodes of the cluster; at least one.
-    pub endpoints: Vec<Endpoint>,
+    pub(crate) endpoints: Vec<Endpoint>,
     /// The credentials of the data servers.
-    pub login: Login,
+    pub(crate) login: Login,
     /// The number of the database; always 0 in a cluster.
-    pub database: i64,
-    /// Set if connections are encrypted.
-    pub tls: Option<Tls>,
+    pub(crate) database: i64,
+    /// Set if connections to the data servers are encrypted.
+    pub(crate) tls: Option<Tls>,
+    /// The same for the Sentinels.
+    pub(crate) sentinel_tls: Option<Tls>,
 }
 
 impl fmt::Display for RedisAddress {
@@ -136,7 +121,7 @@ impl fmt::Display for RedisAddress {
 
 /// How the servers of a store are organized.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Topology {
+pub(crate) enum Topology {
     /// A single server.
     Server,
     /// A primary with replicas. Sentinels name the primary.
@@ -152,17 +137,16 @@ pub enum Topology {
 
 /// A host and its port, or the path of a Unix socket.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// A host name, an IP address without brackets, or an absolute path, which begins with `/`.
-    pub host: String,
+    pub(crate) host: String,
     /// The TCP port. Unused for a path.
-    pub port: u16,
+    pub(crate) port: u16,
 }
 
 impl Endpoint {
     /// The path, if this is a Unix socket.
-    #[must_use]
-    pub fn socket(&self) -> Option<&str> {
+    pub(crate) fn socket(&self) -> Option<&str> {
         self.host.starts_with('/').then_some(&self.host)
     }
 }
@@ -181,11 +165,11 @@ impl fmt::Display for Endpoint {
 
 /// A user's name and password.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Login {
+pub(crate) struct Login {
     /// Without a name, Redis uses the user `default`.
     pub user: Option<String>,
     /// Without a password, there is no login.
-    pub password: Option<String>,
+    pub(crate) password: Option<String>,
 }
 
 impl fmt::Debug for Login {
@@ -195,18 +179,21 @@ impl fmt::Debug for Login {
     }
 }
 
-/// The files of an encrypted connection, in PEM format.
+/// The TLS settings for the data servers, or for the Sentinels. Files are in PEM format.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Tls {
+pub(crate) struct Tls {
     /// The root certificates to trust instead of the system's.
-    pub roots: Option<PathBuf>,
+    pub(crate) roots: Option<PathBuf>,
     /// The client's certificate chain and its key.
-    pub client: Option<(PathBuf, PathBuf)>,
+    pub(crate) client: Option<(PathBuf, PathBuf)>,
+    pub(crate) verify: Verify,
+    /// The name to ask for and to expect in the certificate, instead of the host's.
+    pub(crate) server_name: Option<String>,
 }
 
 /// How a server's certificate is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(in crate::store) enum Verify {
+pub(crate) enum Verify {
     /// It has to come from a trusted authority, for the name that was connected to.
     #[default]
     Full,
@@ -214,29 +201,6 @@ pub(in crate::store) enum Verify {
     Authority,
     /// It is not checked.
     Nothing,
-}
-
-/// The TLS settings for the data servers, or for the Sentinels.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(in crate::store) struct Encryption {
-    pub(in crate::store) files: Tls,
-    pub(in crate::store) verify: Verify,
-    /// The name to ask for and to expect in the certificate, instead of the host's.
-    pub(in crate::store) server_name: Option<String>,
-}
-
-/// All TLS settings of an address, including those that [`RedisAddress`] cannot hold. `None` for unencrypted connections.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(in crate::store) struct Security {
-    pub(in crate::store) servers: Option<Encryption>,
-    pub(in crate::store) sentinels: Option<Encryption>,
-}
-
-impl From<&RedisAddress> for Security {
-    fn from(address: &RedisAddress) -> Self {
-        let encryption = address.tls.clone().map(|files| Encryption { files, ..Encryption::default() });
-        Self { servers: encryption.clone(), sentinels: encryption }
-    }
 }
 
 #[cfg(test)]

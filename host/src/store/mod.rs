@@ -31,7 +31,7 @@ pub mod memory;
 mod notifications;
 mod open;
 #[cfg(feature = "redis")]
-pub mod redis;
+mod redis;
 pub(crate) mod renewal_thread;
 mod replicas;
 pub(crate) mod sending;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Store;
-use super::address::{Address, CredentialsProvider, Security};
+use super::address::{Address, CredentialsProvider};
 use super::memory::MemoryStore;
 use crate::clock::Millis;
 use crate::error::Error;
@@ -50,8 +50,6 @@ pub struct StoreBuilder {
     pub(super) credentials: Option<CredentialsProvider>,
     pub(super) sentinel_user: Option<String>,
     pub(super) sentinel_credentials: Option<CredentialsProvider>,
-    /// The TLS settings of the address, once it has been parsed.
-    pub(super) security: Option<Security>,
 }
 
 impl StoreBuilder {
@@ -66,7 +64,6 @@ impl StoreBuilder {
             credentials: None,
             sentinel_user: None,
             sentinel_credentials: None,
-            security: None,
         }
     }
 
@@ -116,9 +113,8 @@ impl StoreBuilder {
     }
 
     /// Checks all that needs no server.
-    pub(crate) fn checked_address(&mut self, has_password: bool) -> Result<Address, Error> {
-        let (address, security) = Address::parse_whole(&self.url, self.user.as_deref(), has_password)?;
-        self.security = Some(security);
+    pub(crate) fn checked_address(&self, has_password: bool) -> Result<Address, Error> {
+        let address = Address::parse(&self.url, self.user.as_deref(), has_password)?;
         Millis::new("connect timeout", self.options.connect_timeout)?;
         Millis::new("response timeout", self.options.response_timeout)?;
         Ok(address)
@@ -161,14 +157,14 @@ impl StoreBuilder {
     /// # Errors
     /// [`Error::Invalid`] for a malformed address or time-out, or a password file that cannot be read; [`Error::Unavailable`] for a
     /// store that cannot be reached in time or refuses the credentials.
-    pub async fn open(mut self) -> Result<Arc<dyn Store>, Error> {
+    pub async fn open(self) -> Result<Arc<dyn Store>, Error> {
         let address = self.checked_address(self.credentials.is_some())?;
         // Started now, because a thread inherits its priority, and the first holder may be a guest with a low one.
         super::renewal_thread::runtime();
         match address {
             Address::Memory => Ok(Arc::new(MemoryStore::new())),
             #[cfg(feature = "redis")]
-            Address::Redis(address) => Ok(Arc::new(super::redis::RedisStore::build(&address, &self).await?)),
+            Address::Redis(address) => Ok(Arc::new(super::redis::RedisStore::connect(&address, &self).await?)),
             #[cfg(not(feature = "redis"))]
             Address::Redis(address) => Err(crate::error::Invalid::StoreUrl {
                 url: address.to_string(),

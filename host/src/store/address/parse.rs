@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 use super::query::Query;
-use super::{Address, Endpoint, Login, RedisAddress, Security, Topology};
+use super::{Address, Endpoint, Login, RedisAddress, Topology};
 
 const SCHEMES: &str = "memory:, redis://, rediss:// (TLS), unix:///path, redis+sentinel://, rediss+sentinel://, redis+cluster:// and \
                        rediss+cluster://, all of them also with valkey in place of redis";
@@ -21,7 +21,7 @@ enum Kind {
 }
 
 /// Parses an address. The error names the problem and the remedy.
-pub(super) fn parse(text: &str) -> Result<(Address, Security), String> {
+pub(super) fn parse(text: &str) -> Result<Address, String> {
     // Addresses from a file or an environment variable often end with a newline.
     let text = text.trim();
     let Some((scheme, rest)) = text.split_once(':') else {
@@ -30,7 +30,7 @@ pub(super) fn parse(text: &str) -> Result<(Address, Security), String> {
     let scheme = scheme.to_ascii_lowercase();
     if scheme == "memory" {
         return match rest {
-            "" | "//" => Ok((Address::Memory, Security::default())),
+            "" | "//" => Ok(Address::Memory),
             _ => Err("has something after `memory:`: remove it".into()),
         };
     }
@@ -91,15 +91,10 @@ pub(super) fn parse(text: &str) -> Result<(Address, Security), String> {
     if let Some(more) = parts.next() {
         return Err(format!("has {more:?} after the database: remove it"));
     }
-    let servers = query.take_encryption(encrypted)?;
-    let sentinels = match kind {
-        Kind::Sentinel => query.take_sentinel_encryption(servers.as_ref())?,
-        _ => servers.clone(),
-    };
+    let tls = query.take_tls(encrypted)?;
+    let sentinel_tls = if kind == Kind::Sentinel { query.take_sentinel_tls(tls.as_ref())? } else { None };
     query.finish(encrypted)?;
-    let tls = servers.as_ref().map(|servers| servers.files.clone());
-    let address = RedisAddress { topology, endpoints, login, database: database.into(), tls };
-    Ok((Address::Redis(Box::new(address)), Security { servers, sentinels }))
+    Ok(Address::Redis(Box::new(RedisAddress { topology, endpoints, login, database: database.into(), tls, sentinel_tls })))
 }
 
 /// Whether connections are encrypted, and the kind of the address.

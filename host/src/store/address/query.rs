@@ -1,7 +1,7 @@
 //! The parameters of an address: its own, and those of other clients.
 
 use super::parse::decode;
-use super::{Encryption, Login, Tls, Verify};
+use super::{Login, Tls, Verify};
 
 const KNOWN: &str = "db, user, password, ca, cert, key, verify, server_name, protocol, and sentinel_user, sentinel_password, sentinel_tls, \
                      sentinel_ca, sentinel_cert, sentinel_key, sentinel_verify and sentinel_server_name";
@@ -119,7 +119,7 @@ impl Query {
     }
 
     /// Takes the TLS settings for the data servers; `None` for an unencrypted scheme.
-    pub(super) fn take_encryption(&mut self, encrypted: bool) -> Result<Option<Encryption>, String> {
+    pub(super) fn take_tls(&mut self, encrypted: bool) -> Result<Option<Tls>, String> {
         // Addresses of other clients can repeat what the scheme says.
         for name in ["ssl", "tls"] {
             match self.take_switch(name)? {
@@ -139,11 +139,12 @@ impl Query {
             Some(verify) => parse_verify("verify", &verify)?,
             None => self.take_foreign_verify()?.unwrap_or_default(),
         };
-        let files = Tls {
+        Ok(Some(Tls {
             roots: self.take(&["ca", "ssl_ca_certs"]).map(Into::into),
             client: pair(("cert", self.take(&["cert", "ssl_certfile"])), ("key", self.take(&["key", "ssl_keyfile"])))?,
-        };
-        Ok(Some(Encryption { files, verify, server_name: self.take(&["server_name"]) }))
+            verify,
+            server_name: self.take(&["server_name"]),
+        }))
     }
 
     /// Takes the parameters with which other clients express `verify`.
@@ -174,18 +175,16 @@ impl Query {
     }
 
     /// Takes the TLS settings for the Sentinels. They default to those for the servers, except for the name in the certificate.
-    pub(super) fn take_sentinel_encryption(&mut self, servers: Option<&Encryption>) -> Result<Option<Encryption>, String> {
+    pub(super) fn take_sentinel_tls(&mut self, servers: Option<&Tls>) -> Result<Option<Tls>, String> {
         if !self.take_switch("sentinel_tls")?.unwrap_or(servers.is_some()) {
             return Ok(None);
         }
         let like = servers.cloned().unwrap_or_default();
         let verify = self.take(&["sentinel_verify"]).map(|verify| parse_verify("sentinel_verify", &verify)).transpose()?;
         let client = pair(("sentinel_cert", self.take(&["sentinel_cert"])), ("sentinel_key", self.take(&["sentinel_key"])))?;
-        Ok(Some(Encryption {
-            files: Tls {
-                roots: self.take(&["sentinel_ca"]).map(Into::into).or(like.files.roots),
-                client: client.or(like.files.client),
-            },
+        Ok(Some(Tls {
+            roots: self.take(&["sentinel_ca"]).map(Into::into).or(like.roots),
+            client: client.or(like.client),
             verify: verify.unwrap_or(like.verify),
             server_name: self.take(&["sentinel_server_name"]),
         }))

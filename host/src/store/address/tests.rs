@@ -2,8 +2,12 @@
 
 use super::*;
 
+fn parse_alone(text: &str) -> Result<Address, Error> {
+    Address::parse(text, None, false)
+}
+
 fn redis(text: &str) -> RedisAddress {
-    match Address::parse(text).unwrap() {
+    match parse_alone(text).unwrap() {
         Address::Redis(address) => *address,
         Address::Memory => panic!("{text} is in memory"),
     }
@@ -21,7 +25,7 @@ fn address_parts_are_found_and_decoded() {
     assert_eq!((address.database, address.topology, address.tls), (3, Topology::Server, None));
     assert_eq!(redis("redis://:secret@[::1]").login.user, None);
     assert_eq!(redis("redis://[::1]:7").endpoints, [endpoint("::1", 7)]);
-    assert_eq!(Address::parse("memory:").unwrap(), Address::Memory);
+    assert_eq!(parse_alone("memory:").unwrap(), Address::Memory);
 }
 
 #[test]
@@ -33,7 +37,7 @@ fn addresses_of_several_hosts_have_default_ports() {
     let address = redis("rediss+cluster://a,b?ca=/etc/my%20ca.pem&cert=c&key=k");
     assert_eq!(address.endpoints, [endpoint("a", 6379), endpoint("b", 6379)]);
     let client = Some(("c".into(), "k".into()));
-    assert_eq!(address.tls, Some(Tls { roots: Some("/etc/my ca.pem".into()), client }));
+    assert_eq!(address.tls, Some(Tls { roots: Some("/etc/my ca.pem".into()), client, ..Tls::default() }));
 }
 
 #[test]
@@ -101,7 +105,7 @@ fn address_mistakes_are_named_without_secrets() {
         ("redis://%2Frun%2Fredis.sock", "unix:///path"),
         ("memory:big", "after `memory:`"),
     ] {
-        let error = Address::parse(text).unwrap_err().to_string();
+        let error = parse_alone(text).unwrap_err().to_string();
         assert!(error.contains(part), "{text}: {error}");
         assert!(!error.contains("sec") && !error.contains("ret"), "{text}: {error}");
     }
@@ -109,7 +113,7 @@ fn address_mistakes_are_named_without_secrets() {
 
 #[test]
 fn insecure_fragment_of_other_clients_has_its_own_error() {
-    assert!(Address::parse("rediss://host/#insecure").unwrap_err().to_string().contains("verify=none"));
+    assert!(parse_alone("rediss://host/#insecure").unwrap_err().to_string().contains("verify=none"));
 }
 
 #[test]
@@ -151,10 +155,6 @@ fn address_forms_of_other_clients_are_accepted() {
     assert_eq!(redis("valkey+cluster://a,b?db=0"), redis("redis+cluster://a,b"));
 }
 
-fn security(text: &str) -> Security {
-    Address::parse_whole(text, None, false).unwrap().1
-}
-
 #[test]
 fn certificate_checks_can_be_chosen() {
     for (query, verify) in [
@@ -167,32 +167,30 @@ fn certificate_checks_can_be_chosen() {
         ("verifyPeer=CA", Verify::Authority),
     ] {
         let text = format!("rediss://host?{query}");
-        assert_eq!(security(&text).servers.unwrap().verify, verify, "{query}");
-        // `Address` cannot hold these settings, and `parse` does not drop them silently.
-        assert!(Address::parse(&text).unwrap_err().to_string().contains("StoreBuilder"));
+        assert_eq!(redis(&text).tls.unwrap().verify, verify, "{query}");
     }
-    let named = security("rediss://10.0.0.1?server_name=cache.example.com").servers.unwrap();
+    let named = redis("rediss://10.0.0.1?server_name=cache.example.com").tls.unwrap();
     assert_eq!((named.server_name.as_deref(), named.verify), (Some("cache.example.com"), Verify::Full));
 }
 
 #[test]
 fn sentinels_have_their_own_tls_settings() {
-    let both = security("rediss+sentinel://a/main?ca=x&verify=ca&server_name=n");
-    let (servers, sentinels) = (both.servers.unwrap(), both.sentinels.unwrap());
-    assert_eq!((sentinels.files, sentinels.verify, sentinels.server_name), (servers.files, servers.verify, None));
-    assert_eq!(security("rediss+sentinel://a/main?sentinel_tls=no").sentinels, None);
-    let one = security("redis+sentinel://a/main?sentinel_tls=yes&sentinel_ca=x&sentinel_verify=ca&sentinel_server_name=n");
-    let sentinels = one.sentinels.unwrap();
-    assert_eq!((one.servers, sentinels.files.roots, sentinels.verify), (None, Some("x".into()), Verify::Authority));
+    let both = redis("rediss+sentinel://a/main?ca=x&verify=ca&server_name=n");
+    let (servers, sentinels) = (both.tls.unwrap(), both.sentinel_tls.unwrap());
+    assert_eq!(sentinels, Tls { server_name: None, ..servers });
+    assert_eq!(redis("rediss+sentinel://a/main?sentinel_tls=no").sentinel_tls, None);
+    let one = redis("redis+sentinel://a/main?sentinel_tls=yes&sentinel_ca=x&sentinel_verify=ca&sentinel_server_name=n");
+    let sentinels = one.sentinel_tls.unwrap();
+    assert_eq!((one.tls, sentinels.roots, sentinels.verify), (None, Some("x".into()), Verify::Authority));
     assert_eq!(sentinels.server_name.as_deref(), Some("n"));
 }
 
 #[test]
 fn user_can_have_a_password_outside_the_address() {
-    assert!(Address::parse("redis://app@host").unwrap_err().to_string().contains("apart"));
-    let (Address::Redis(address), _) = Address::parse_whole("redis://app@host", None, true).unwrap() else { panic!() };
+    assert!(parse_alone("redis://app@host").unwrap_err().to_string().contains("apart"));
+    let Address::Redis(address) = Address::parse("redis://app@host", None, true).unwrap() else { panic!() };
     assert_eq!(address.login, Login { user: Some("app".into()), password: None });
-    let alone = Address::parse_whole("redis://host", Some("app"), false).unwrap_err();
+    let alone = Address::parse("redis://host", Some("app"), false).unwrap_err();
     assert!(alone.to_string().contains("no password"), "{alone}");
-    Address::parse_whole("memory:", Some("app"), true).unwrap();
+    Address::parse("memory:", Some("app"), true).unwrap();
 }

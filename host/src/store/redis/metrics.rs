@@ -22,7 +22,7 @@ const FAILURES: &str = "bellwether_store_failures_total";
 const REFUSED: &str = "bellwether_store_refused_total";
 
 /// Describes the metrics to the recorder. Opening a store does this; call it if the recorder is installed later.
-pub fn describe() {
+pub(super) fn describe() {
     to_recorders! {
         describe_gauge!(DOWN, Unit::Count, "1 while a server of the store is down");
         describe_counter!(FAILURES, Unit::Count, "requests that a server of the store did not answer");

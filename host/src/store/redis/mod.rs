@@ -24,7 +24,7 @@ mod entries;
 mod executor;
 mod locks;
 mod memory_policy;
-pub mod metrics;
+mod metrics;
 mod no_touch;
 mod proxy;
 mod scripts;
@@ -51,7 +51,7 @@ use topology::{Topology, slots};
 
 /// A store on one or more Redis servers, version 6.0.5 or later.
 #[derive(Debug)]
-pub struct RedisStore {
+pub(crate) struct RedisStore {
     address: String,
     executor: Arc<Executor>,
     batching: Arc<Batching>,
@@ -74,17 +74,8 @@ pub struct RedisStore {
 }
 
 impl RedisStore {
-    /// Connects to the store at an address.
-    ///
-    /// # Errors
-    /// [`crate::error::Invalid::StoreUrl`] for certificates that cannot be read, [`Error::Unavailable`] for a store that cannot be
-    /// reached in time or refuses the credentials.
-    pub async fn connect(address: &RedisAddress, options: &StoreOptions) -> Result<Self, Error> {
-        Self::build(address, &StoreBuilder::new("").options(options.clone())).await
-    }
-
-    /// The same, with all settings of a builder. Its address has been parsed already.
-    pub(super) async fn build(address: &RedisAddress, builder: &StoreBuilder) -> Result<Self, Error> {
+    /// Connects with the settings of a builder, whose address has been parsed already.
+    pub(super) async fn connect(address: &RedisAddress, builder: &StoreBuilder) -> Result<Self, Error> {
         let connector = Connector::new(address, builder)?;
         metrics::describe();
         let StoreOptions { connect_timeout, response_timeout } = builder.options;

@@ -25,7 +25,7 @@ use super::tls::TlsConnector;
 use super::{ClosedFlag, PushHandler};
 use crate::error::{Error, Invalid};
 use crate::store::StoreBuilder;
-use crate::store::address::{Encryption, Endpoint, Login, RedisAddress, Security, Topology, Verify};
+use crate::store::address::{Endpoint, Login, RedisAddress, Tls, Topology, Verify};
 use crate::store::home::Home;
 use crate::store::redis::sentinel::discovery::{NamedPrimary, discover_primary};
 use crate::store::redis::sentinel::reply::PrimaryInfo;
@@ -133,16 +133,12 @@ impl Connector {
     /// A connector to the first server of an address, or to its Sentinels. Reads the certificates.
     pub(crate) fn new(address: &RedisAddress, builder: &StoreBuilder) -> Result<Self, Error> {
         let unusable = |why: String| Error::from(Invalid::StoreUrl { url: address.to_string(), why });
-        let security = builder.security.clone().unwrap_or_else(|| Security::from(address));
         let timeout = builder.options.connect_timeout;
         // One second more than callers have, because this process may have been late itself.
         let stall_timeout = builder.options.response_timeout.saturating_add(Duration::from_secs(1));
         let sockets = address.endpoints.iter().any(|endpoint| endpoint.socket().is_some());
-        if sockets && address.tls.is_some() {
-            return Err(unusable("is a Unix socket, which does not support TLS: leave TLS out".into()));
-        }
         let home = Home::default();
-        let access = |authenticator: Authenticator, encryption: Option<&Encryption>, database| {
+        let access = |authenticator: Authenticator, encryption: Option<&Tls>, database| {
             authenticator.check()?;
             let tls = encryption.map(TlsConnector::new).transpose().map_err(unusable)?;
             if encryption.is_some_and(|encryption| encryption.verify == Verify::Nothing) {
@@ -153,14 +149,14 @@ impl Connector {
             Ok::<_, Error>(Arc::new(Access { authenticator, tls, sockets, database, timeout, stall_timeout, home: home.clone() }))
         };
         let authenticator = Authenticator::new(&address.login, builder.user.as_deref(), builder.credentials.as_ref());
-        let servers = access(authenticator, security.servers.as_ref(), address.database)?;
+        let servers = access(authenticator, address.tls.as_ref(), address.database)?;
         let target = match (&address.topology, address.endpoints.first()) {
             (Topology::Sentinel { service, login }, _) => Target::Primary {
                 sentinels: address.endpoints.clone().into(),
                 service: service.as_str().into(),
                 access: access(
                     Authenticator::new(login, builder.sentinel_user.as_deref(), builder.sentinel_credentials.as_ref()),
-                    security.sentinels.as_ref(),
+                    address.sentinel_tls.as_ref(),
                     0,
                 )?,
                 latest: Arc::default(),

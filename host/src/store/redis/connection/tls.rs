@@ -18,12 +18,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::deadline::at_least_a_turn;
 use super::request_error::RequestError;
 use super::stream::{Stream, tcp};
-use crate::store::address::{Encryption, Endpoint, Verify};
+use crate::store::address::{Endpoint, Tls, Verify};
 use crate::tls::{self, NameCheck, Trust};
 
 /// The TLS settings for servers of one kind.
 pub(super) struct TlsConnector {
-    settings: Encryption,
+    settings: Tls,
     /// From the last time that the files could be used.
     config: Arc<Mutex<Arc<ClientConfig>>>,
     /// Held while the files are read, so that a disk that hangs takes only one thread.
@@ -34,7 +34,7 @@ pub(super) struct TlsConnector {
 
 impl TlsConnector {
     /// Reads the certificates. The error continues a sentence about the address.
-    pub(super) fn new(settings: &Encryption) -> Result<Self, String> {
+    pub(super) fn new(settings: &Tls) -> Result<Self, String> {
         let server_name = match &settings.server_name {
             Some(name) => Some(
                 certified_name(name)
@@ -43,7 +43,7 @@ impl TlsConnector {
             None => None,
         };
         let config = Arc::new(Mutex::new(client_config(settings)?));
-        let shows_certificate = settings.files.client.is_some();
+        let shows_certificate = settings.client.is_some();
         Ok(Self { settings: settings.clone(), config, reading: Arc::default(), server_name, shows_certificate })
     }
 
@@ -61,7 +61,7 @@ impl TlsConnector {
             };
             tokio::task::spawn_blocking(read).await
         };
-        if self.settings.files.roots.is_some() || self.shows_certificate {
+        if self.settings.roots.is_some() || self.shows_certificate {
             let _ = timeout(SLOW_FILES, reload).await;
         }
         self.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -116,7 +116,7 @@ impl std::fmt::Debug for TlsConnector {
 }
 
 /// Reads the certificates. The error continues a sentence about the address.
-fn client_config(settings: &Encryption) -> Result<Arc<ClientConfig>, String> {
+fn client_config(settings: &Tls) -> Result<Arc<ClientConfig>, String> {
     let config = if settings.verify == Verify::Nothing {
         tls::client(NoVerification(tls::provider()))
     } else {
@@ -126,7 +126,7 @@ fn client_config(settings: &Encryption) -> Result<Arc<ClientConfig>, String> {
         if is_version_1(&why) { format!("names {VERSION_1}") } else { format!("has certificates that cannot be used: {why}") }
     };
     let config = config.map_err(unusable)?;
-    let config = match &settings.files.client {
+    let config = match &settings.client {
         None => config.with_no_client_auth(),
         Some((chain, key)) => {
             let key = PrivateKeyDer::from_pem_slice(&read(key)?)
@@ -219,15 +219,15 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 }
 
 /// The servers that the address trusts.
-fn trust(settings: &Encryption) -> Result<Trust, String> {
-    let mut trust = match &settings.files.roots {
+fn trust(settings: &Tls) -> Result<Trust, String> {
+    let mut trust = match &settings.roots {
         Some(file) => Trust::of(certificates(file)?)
             .map_err(|why| format!("names a file {} with a certificate that cannot be used: {why}", file.display()))?,
         None => Trust::of_system().map_err(|why| format!("{why}: write ?ca=FILE, or install ca-certificates"))?,
     };
     if settings.verify == Verify::Authority {
         trust.name_check = NameCheck::Never;
-    } else if settings.files.roots.is_some() && settings.server_name.is_none() {
+    } else if settings.roots.is_some() && settings.server_name.is_none() {
         // The user has named this certificate for this server, and a self-signed one seldom has the right name.
         trust.name_check = NameCheck::UnlessTrustedItself;
     }
@@ -280,13 +280,13 @@ mod tests {
 
     #[test]
     fn crypto_provider_is_not_installed_for_the_process() {
-        TlsConnector::new(&Encryption { verify: Verify::Nothing, ..Encryption::default() }).unwrap();
+        TlsConnector::new(&Tls { verify: Verify::Nothing, ..Tls::default() }).unwrap();
         assert!(CryptoProvider::get_default().is_none());
     }
 
     #[test]
     fn untrusted_certificate_is_unusable() {
-        let connector = TlsConnector::new(&Encryption { verify: Verify::Nothing, ..Encryption::default() }).unwrap();
+        let connector = TlsConnector::new(&Tls { verify: Verify::Nothing, ..Tls::default() }).unwrap();
         let fault = connector.explain(
             &Endpoint { host: "host".into(), port: 6379 },
             &TlsError::InvalidCertificate(CertificateError::UnknownIssuer),

@@ -254,7 +254,9 @@ mod tests {
 
     #[test]
     fn crowded_server_is_asked_again_and_one_that_is_down_is_not() {
-        let Address::Redis(address) = Address::parse("redis://host").unwrap() else { panic!("it is a Redis server") };
+        let Address::Redis(address) = Address::parse("redis://host", None, false).unwrap() else {
+            panic!("it is a Redis server")
+        };
         let connector = Connector::new(&address, &StoreBuilder::new("")).unwrap();
         let topology = Topology::One(Primary::new(connector, Duration::from_secs(1)));
         let waits =

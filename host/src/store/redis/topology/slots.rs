@@ -287,7 +287,9 @@ mod tests {
     }
 
     fn server(host: &str) -> Arc<Server> {
-        let Address::Redis(address) = Address::parse(&format!("redis://{host}")).unwrap() else { panic!("{host} is no server") };
+        let Address::Redis(address) = Address::parse(&format!("redis://{host}"), None, false).unwrap() else {
+            panic!("{host} is no server")
+        };
         Server::new(Connector::new(&address, &crate::store::StoreBuilder::new("")).unwrap(), IMPORTED, Authority::None)
     }
 
