@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bellwether::clock::millis;
 use bellwether::lock::{BreakOutcome, HeldLock, Holder, HolderAccess, HolderInfo, LockType, Locks};
-use bellwether::store::EvictionRisk;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
@@ -110,7 +109,7 @@ async fn list(settings: &Settings, as_json: bool) -> Result<u8, Failure> {
     let runtime = settings.shared_locks().await?;
     let held = runtime.locks().held_locks().await?;
     // A store that cannot answer this has answered the request for the locks, so they are listed anyway.
-    if let Ok(Some(policy)) = runtime.lock_store().eviction_policy(EvictionRisk::HeldLocks).await {
+    if let Ok(Some(policy)) = runtime.lock_store().eviction_of_locks().await {
         output::note(&format!(
             "the server may delete locks that are held when its memory is full (maxmemory-policy is {policy}): set it to noeviction, or give locks \
              a server of their own"

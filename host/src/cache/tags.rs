@@ -170,7 +170,7 @@ impl Cache {
 
     /// For an entry whose `tag` was read ahead, and had another generation. `None` if the entry is valid after all.
     pub(super) async fn invalidated_entry(&self, stored: &[u8], tag: Tag) -> Result<Option<InvalidatedEntry>, Error> {
-        let unconfirmed = self.inner.store.free.has_all_keys().then_some(tag);
+        let unconfirmed = self.inner.store.free.locate(&self.inner.pipeline.key_prefix).has_all_keys.then_some(tag);
         // A copy, because no memory stays reserved for the entry.
         let header = Bytes::copy_from_slice(stored.get(..CLAIMABLE_HEADER).unwrap_or(stored));
         let is_invalidated = unconfirmed.is_some() || self.is_invalidated_after_all(stored).await?;

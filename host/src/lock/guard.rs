@@ -55,7 +55,7 @@ impl LockHolder for Guard {
 
     fn token_in(&self, store: &dyn Store) -> Option<(&LockKeys, &Token)> {
         let held = &*self.held;
-        let is_beside = std::ptr::addr_eq(store, held.shared.queues.store()) && store.has_all_keys();
+        let is_beside = std::ptr::addr_eq(store, held.shared.queues.store()) && store.locate(held.lock.key()).has_all_keys;
         (is_beside && held.is_proved_by_token()).then_some((&*held.lock, &held.token))
     }
 }

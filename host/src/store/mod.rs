@@ -91,18 +91,19 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     /// `None`: use this store.
     fn untouching_store(&self) -> Option<Arc<dyn Store>>;
 
-    /// The `maxmemory-policy` of a server that has this risk, such as `allkeys-lru`. `None` if no server has it, or tells.
-    fn eviction_policy(&self, risk: EvictionRisk) -> Reply<'_, Option<String>>;
+    /// The eviction policy of a server on which those requests count nevertheless. The store logs a warning with it at the first scan
+    /// that reads entries, unless this was called before.
+    fn eviction_by_scans(&self) -> Reply<'_, Option<String>>;
+
+    /// The server's `maxmemory-policy`, such as `allkeys-lru`, if it allows the server to evict held locks when its memory is full. `None`
+    /// for a store that evicts no locks or does not tell.
+    fn eviction_of_locks(&self) -> Reply<'_, Option<String>>;
 
     /// How long a reply may take. An acquire ends at most this long after its time limit. `None`: it waits for each answer.
     fn response_timeout(&self) -> Option<Duration>;
 
     /// Where a key is kept, as far as this process knows. Sends nothing.
     fn locate(&self, key: &str) -> KeyLocation;
-
-    /// Whether one operation can use any two keys at the moment. Only then are [`SwapRequest::if_held`] and
-    /// [`DiscardRequest::unless_current`] of use.
-    fn has_all_keys(&self) -> bool;
 
     /// This process's estimate of the store's clock, in milliseconds since 1970.
     fn now(&self) -> u64;
@@ -116,16 +117,9 @@ pub struct KeyLocation {
     pub server: usize,
     /// A number that is equal for locks that [`LockStore::attempt_all`] can take in one step.
     pub slot: u16,
+    /// Whether one operation can use this key and any other at the moment. Only then are [`SwapRequest::if_held`] and
+    /// [`DiscardRequest::unless_current`] of use.
+    pub has_all_keys: bool,
     /// When the server was last started again, at the latest, if this process has noticed that. It explains the loss of a lock.
     pub restarted_at: Option<Instant>,
-}
-
-/// What can go wrong on a server that evicts keys when its memory is full.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EvictionRisk {
-    /// It can evict locks that are held.
-    HeldLocks,
-    /// It counts the reads of [`Store::untouching_store`] as uses of their keys, and evicts other keys first. The store logs a warning
-    /// at the first scan that reads entries, unless it was asked about this risk before.
-    ScansCountAsUse,
 }

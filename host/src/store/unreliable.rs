@@ -14,10 +14,10 @@ use super::browse::{Browse, ScanCallback};
 use super::memory::MemoryStore;
 use super::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Counter,
-    DiscardRequest, Entry, EntryStore, EvictionRisk, FillRequest, Fingerprint, IncrementRequest, InvalidationListener,
-    KeyLocation, LeaseStatus, LockInfo, LockSelection, LockStore, QueueMode, ReadLimit, ReadOutcome, Release, ReleaseOutcome,
-    Renewal, Replicas, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, Token, TouchOutcome, TouchRequest,
-    Tracking, Ttl, Watch,
+    DiscardRequest, Entry, EntryStore, FillRequest, Fingerprint, IncrementRequest, InvalidationListener, KeyLocation,
+    LeaseStatus, LockInfo, LockSelection, LockStore, QueueMode, ReadLimit, ReadOutcome, Release, ReleaseOutcome, Renewal,
+    Replicas, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, Token, TouchOutcome, TouchRequest, Tracking, Ttl,
+    Watch,
 };
 use crate::clock::Millis;
 use crate::envelope::{Tag, has_no_value};
@@ -236,8 +236,12 @@ impl Store for UnreliableStore {
         None
     }
 
-    fn eviction_policy(&self, risk: EvictionRisk) -> Reply<'_, Option<String>> {
-        self.inner.eviction_policy(risk)
+    fn eviction_by_scans(&self) -> Reply<'_, Option<String>> {
+        self.inner.eviction_by_scans()
+    }
+
+    fn eviction_of_locks(&self) -> Reply<'_, Option<String>> {
+        self.inner.eviction_of_locks()
     }
 
     fn response_timeout(&self) -> Option<Duration> {
@@ -250,10 +254,6 @@ impl Store for UnreliableStore {
             return KeyLocation { slot: key.bytes().map(u16::from).sum(), ..self.inner.locate(key) };
         }
         self.inner.locate(key)
-    }
-
-    fn has_all_keys(&self) -> bool {
-        self.inner.has_all_keys()
     }
 
     fn now(&self) -> u64 {

@@ -14,7 +14,7 @@ use self::entries::Entries;
 use self::locks::LockTable;
 use self::shared::SharedTable;
 use self::watches::Watches;
-use super::{EvictionRisk, KeyLocation, Replicas, Reply, Store};
+use super::{KeyLocation, Replicas, Reply, Store};
 #[cfg(test)]
 use crate::names::LockKeys;
 
@@ -80,7 +80,11 @@ impl Store for MemoryStore {
         None
     }
 
-    fn eviction_policy(&self, _: EvictionRisk) -> Reply<'_, Option<String>> {
+    fn eviction_by_scans(&self) -> Reply<'_, Option<String>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn eviction_of_locks(&self) -> Reply<'_, Option<String>> {
         Box::pin(async { Ok(None) })
     }
 
@@ -89,12 +93,8 @@ impl Store for MemoryStore {
     }
 
     fn locate(&self, _: &str) -> KeyLocation {
+        // Without `has_all_keys`: locks and entries are behind separate mutexes, and a second request costs no round trip.
         KeyLocation::default()
-    }
-
-    // Locks and entries are behind separate mutexes, and a second request costs no round trip.
-    fn has_all_keys(&self) -> bool {
-        false
     }
 
     fn now(&self) -> u64 {

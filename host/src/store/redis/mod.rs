@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 use crate::names::LockKeys;
 use crate::store::address::{RedisAddress, Topology as Kind};
-use crate::store::{EvictionRisk, KeyLocation, Replicas, Reply, Store, StoreBuilder, StoreOptions, Token, renewal_thread};
+use crate::store::{KeyLocation, Replicas, Reply, Store, StoreBuilder, StoreOptions, Token, renewal_thread};
 use crate::telemetry::fallback::Fallback;
 
 mod clock;
@@ -170,6 +170,10 @@ impl RedisStore {
         }
     }
 
+    fn has_all_keys(&self) -> bool {
+        proxy::has_all_keys(&self.executor) && !self.has_shards.load(Ordering::Relaxed)
+    }
+
     /// This process as a waiter.
     fn waiter(&self) -> Waiter<'_> {
         Waiter { client: &self.client, publish: self.executor.topology().publish() }
@@ -254,15 +258,17 @@ impl Store for RedisStore {
         self.untouching.clone().map(|store| store as Arc<dyn Store>)
     }
 
-    fn eviction_policy(&self, risk: EvictionRisk) -> Reply<'_, Option<String>> {
+    fn eviction_by_scans(&self) -> Reply<'_, Option<String>> {
         async move {
-            let policy = match (risk, self.untouching()) {
-                (EvictionRisk::HeldLocks, _) => locks::eviction::policy(self.executor.topology(), self.executor.timeout()).await,
-                (EvictionRisk::ScansCountAsUse, Self { executor, touch_warning: Some(warning), .. }) => {
-                    warning.policy(executor).await
-                }
-                (EvictionRisk::ScansCountAsUse, _) => Ok(None),
-            };
+            let Self { executor, touch_warning: Some(warning), .. } = self.untouching() else { return Ok(None) };
+            warning.policy(executor).await.map_err(|fault| self.error(fault, ""))
+        }
+        .boxed()
+    }
+
+    fn eviction_of_locks(&self) -> Reply<'_, Option<String>> {
+        async move {
+            let policy = locks::eviction::policy(self.executor.topology(), self.executor.timeout()).await;
             policy.map_err(|fault| self.error(fault, ""))
         }
         .boxed()
@@ -275,11 +281,12 @@ impl Store for RedisStore {
     fn locate(&self, key: &str) -> KeyLocation {
         let (topology, server) = (self.executor.topology(), self.executor.topology().owner(key));
         let slot = if matches!(topology, Topology::One(_)) { 0 } else { slots::slot(key) };
-        KeyLocation { server: Arc::as_ptr(&server).addr(), slot, restarted_at: server.restarted_at() }
-    }
-
-    fn has_all_keys(&self) -> bool {
-        proxy::has_all_keys(&self.executor) && !self.has_shards.load(Ordering::Relaxed)
+        KeyLocation {
+            server: Arc::as_ptr(&server).addr(),
+            slot,
+            has_all_keys: self.has_all_keys(),
+            restarted_at: server.restarted_at(),
+        }
     }
 
     fn now(&self) -> u64 {

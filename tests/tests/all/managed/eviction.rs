@@ -1,7 +1,6 @@
 //! Servers that evict locks when their memory is full.
 
 use super::*;
-use bellwether::store::EvictionRisk;
 
 fn full(policy: &str, most: &str, without: &[&str]) -> Server {
     let options = ServerOptions::default().with(&["maxmemory", most]).with(&["maxmemory-policy", policy]);
@@ -21,13 +20,9 @@ async fn eviction_policy_that_may_delete_locks_is_reported() {
     ] {
         let server = full(policy, most, without);
         let store = open(&server.url()).await;
-        assert_eq!(
-            store.eviction_policy(EvictionRisk::HeldLocks).await.unwrap().as_deref(),
-            expected,
-            "{policy} {most} without {without:?}"
-        );
+        assert_eq!(store.eviction_of_locks().await.unwrap().as_deref(), expected, "{policy} {most} without {without:?}");
     }
-    assert_eq!(open("memory:").await.eviction_policy(EvictionRisk::HeldLocks).await.unwrap(), None);
+    assert_eq!(open("memory:").await.eviction_of_locks().await.unwrap(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

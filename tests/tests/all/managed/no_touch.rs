@@ -1,7 +1,7 @@
 //! Scans do not count as uses of entries where the server has `CLIENT NO-TOUCH`, and ordinary reads beside them do.
 
 use bellwether::cache::{CacheSettings, RewriteOptions};
-use bellwether::store::{Entry, EvictionRisk};
+use bellwether::store::Entry;
 use bellwether_tests::{Cluster, Failovers, Sentinel};
 
 use super::*;
@@ -50,10 +50,7 @@ async fn scans_use_nothing(url: &str, primaries: &[&Server]) {
     let (store, has_no_touch) = (open(url).await, primaries[0].version().unwrap() >= (7, 2));
     let caches = fill(&store).await;
     store.set(&[Entry { key: "hot".to_owned(), bytes: "1".into() }], None).await.unwrap();
-    assert_eq!(
-        store.eviction_policy(EvictionRisk::ScansCountAsUse).await.unwrap().as_deref(),
-        (!has_no_touch).then_some("allkeys-lfu")
-    );
+    assert_eq!(store.eviction_by_scans().await.unwrap().as_deref(), (!has_no_touch).then_some("allkeys-lfu"));
     for compressor in ["lz4", "zlib"] {
         let [cold, hot] = ["cache:cold*", "hot"].map(|keys| uses(primaries, keys));
         let read = async {
@@ -94,7 +91,7 @@ async fn scans_work_without_the_right_to_no_touch_and_report_the_policy() {
     server.command::<()>(&["ACL", "SETUSER", "u", "on", ">p", "allkeys", "+@all", "-client"]).unwrap();
     let store = open(&server.url().replace("://", "://u:p@")).await;
     scan(&fill(&store).await, "lz4").await;
-    assert_eq!(store.eviction_policy(EvictionRisk::ScansCountAsUse).await.unwrap().as_deref(), Some("allkeys-lfu"));
+    assert_eq!(store.eviction_by_scans().await.unwrap().as_deref(), Some("allkeys-lfu"));
     server.command::<()>(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]).unwrap();
-    assert_eq!(store.eviction_policy(EvictionRisk::ScansCountAsUse).await.unwrap(), None);
+    assert_eq!(store.eviction_by_scans().await.unwrap(), None);
 }

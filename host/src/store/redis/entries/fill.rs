@@ -10,7 +10,7 @@ use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::{RequestError, integer};
 use crate::store::redis::scripts::entry_script::EntryScript;
 use crate::store::redis::scripts::request::Request;
-use crate::store::{FillRequest, Store as _, WriteCondition};
+use crate::store::{FillRequest, WriteCondition};
 
 /// The most values and bytes in one script. The server serves nobody else meanwhile, for about 0.1 ms.
 const GROUP_VALUES: usize = 32;
