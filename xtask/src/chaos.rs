@@ -69,8 +69,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
 }
 
 fn build_released(steps: &Steps, commit: &str) -> Result<PathBuf> {
-    let shell = steps.shell();
-    let commit = cmd!(shell, "git rev-parse --verify --short --end-of-options {commit}").read()?;
+    let (shell, commit) = (steps.shell(), steps.commit_id("--beside", commit)?);
     let root = steps.target().join("released-chaos").join(&commit);
     extract(steps, &commit, &[], &root)?;
     let _there = shell.push_dir(&root);

@@ -79,10 +79,7 @@ impl Options {
 
 /// The paths that differ from a commit, each with a NUL at its end. A file that has moved has both its paths.
 fn changed_files(steps: &Steps, commit: &str) -> Result<String> {
-    let (shell, revision) = (steps.shell(), format!("{commit}^{{commit}}"));
-    let id = cmd!(shell, "git rev-parse --quiet --verify --end-of-options {revision}").read().ok().with_context(|| {
-        format!("{commit:?} is not a commit of this checkout: give --since a hash, a branch or a tag, or fetch the history")
-    })?;
+    let (shell, id) = (steps.shell(), steps.commit_id("--since", commit)?);
     let changed = cmd!(shell, "git diff --name-only --no-renames -z {id} --").read()?;
     Ok(changed + &cmd!(shell, "git ls-files --others --exclude-standard -z").read()?)
 }

@@ -120,6 +120,14 @@ impl Steps {
         in_words(self.began.elapsed())
     }
 
+    /// The hash of the commit that an option of the command line names.
+    pub(crate) fn commit_id(&self, option: &str, name: &str) -> Result<String> {
+        let revision = format!("{name}^{{commit}}");
+        cmd!(self.shell, "git rev-parse --quiet --verify --short=12 --end-of-options {revision}").read().ok().with_context(|| {
+            format!("{name:?} is not a commit of this checkout: give {option} a hash, a branch or a tag, or fetch the history")
+        })
+    }
+
     /// Whether a program can be found and started with these arguments, and says that all is well.
     pub(crate) fn works(&self, program: &str, args: &[&str]) -> bool {
         let command = cmd!(self.shell, "{program} {args...}").quiet().ignore_status().ignore_stderr();

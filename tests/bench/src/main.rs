@@ -71,10 +71,6 @@ struct Args {
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     guest: Option<std::path::PathBuf>,
-    /// The component `test-hostile`. By default it is beside `bench-guest`, where `cargo xtask bench` builds it.
-    #[cfg(feature = "components")]
-    #[arg(long, value_name = "FILE")]
-    hostile: Option<std::path::PathBuf>,
     /// The component `bench-http`. `bench-http-0-3` and `test-http` have to be beside it.
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
@@ -189,20 +185,14 @@ fn run(args: Args) -> anyhow::Result<()> {
         Some(Part::Inventory(options)) => runtime::Runtime::new()?.block_on(cache::inventory::run_part(options)),
         Some(Part::Reader(options)) => single_threaded()?.block_on(herd::reader::run(options)),
         #[cfg(feature = "components")]
-        Some(Part::NativeHttp(options)) => {
-            runtime::Builder::new_multi_thread().enable_all().build()?.block_on(http::native::run(options))
-        }
+        Some(Part::NativeHttp(options)) => runtime::Runtime::new()?.block_on(http::native::run(options)),
         #[cfg(feature = "components")]
-        Some(Part::BareHost(options)) => {
-            runtime::Builder::new_multi_thread().enable_all().build()?.block_on(http::bare_host::run(options))
-        }
+        Some(Part::BareHost(options)) => runtime::Runtime::new()?.block_on(http::bare_host::run(options)),
         #[cfg(feature = "components")]
         Some(Part::Memory(options)) => tenants::memory::run_part(&options),
         #[cfg(feature = "components")]
-        Some(Part::Interpreters(options)) => {
-            runtime::Builder::new_multi_thread().enable_all().build()?.block_on(interpreters::run_part(options))
-        }
-        None => runtime::Builder::new_multi_thread().enable_all().build()?.block_on(measure(args)),
+        Some(Part::Interpreters(options)) => runtime::Runtime::new()?.block_on(interpreters::run_part(options)),
+        None => runtime::Runtime::new()?.block_on(measure(args)),
     }
 }
 
@@ -232,12 +222,10 @@ async fn measure(args: Args) -> anyhow::Result<()> {
         cache::components::stage(&server.url(), component(args.stage.as_deref())?, rounds, &mut report).await?;
     }
     #[cfg(feature = "components")]
-    let hostile = |guest: &std::path::Path| args.hostile.clone().unwrap_or_else(|| guest.with_file_name("test_hostile.wasm"));
-    #[cfg(feature = "components")]
     if wanted(What::Guest) {
         let guest = component(args.guest.as_deref())?;
         cache::components::guest(&server.url(), guest, rounds, &mut report).await?;
-        start::run(&hostile(guest), rounds, &mut report).await?;
+        start::run(&guest.with_file_name("test_hostile.wasm"), rounds, &mut report).await?;
         plugins::empty_call::run(rounds, &mut report).await?;
         plugins::readme::run(&server.url(), &guest.with_file_name("example_tickets.wasm"), rounds, &mut report).await?;
         plugins::lock_read::run(&server.url(), &guest.with_file_name("bench_plugin.wasm"), rounds, &mut report).await?;
@@ -246,7 +234,7 @@ async fn measure(args: Args) -> anyhow::Result<()> {
     if wanted(What::Tenants) {
         let guest = component(args.guest.as_deref())?;
         let components = tenants::Components {
-            hostile: hostile(guest),
+            hostile: guest.with_file_name("test_hostile.wasm"),
             plugin: guest.with_file_name("example_loyalty.wasm"),
             serializer: guest.with_file_name("example_msgpack.wasm"),
         };

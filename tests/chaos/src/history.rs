@@ -1,6 +1,6 @@
 //! The history of a run. The checker needs nothing else.
 //!
-//! Some names differ in JSON, so that histories from older versions can still be judged.
+//! Some names differ in JSON, because the last release writes them so.
 
 use std::collections::BTreeMap;
 
@@ -246,7 +246,6 @@ pub struct Outage {
     /// Name of the fault.
     pub fault: String,
     /// How the store served its clients meanwhile.
-    #[serde(default)]
     pub service: Service,
     /// From the beginning of the phase until the next one, or until all servers were healthy again.
     #[serde(flatten)]
@@ -254,11 +253,10 @@ pub struct Outage {
 }
 
 /// How the store serves its clients during a fault.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Service {
     /// It may not serve them at all.
-    #[default]
     Failing,
     /// Each primary has its data and answers, but an answer can take longer than the time limit of a request.
     Slow,
@@ -306,28 +304,20 @@ pub struct History {
     /// When clients were stopped, and which.
     pub stops: Vec<(u32, Span)>,
     /// When clients were short of processor time, and which.
-    #[serde(default)]
     pub starved: Vec<(u32, Span)>,
     /// When clients stood still for whatever reason, and which.
-    #[serde(default)]
     pub client_stalls: Vec<(u32, Span)>,
     /// When any server was silent for whatever reason.
-    #[serde(default)]
     pub server_stalls: Vec<Span>,
     /// Reads of cached values by all clients.
-    #[serde(default)]
     pub reads: Vec<Read>,
     /// Calls on entries that change.
-    #[serde(default)]
     pub entry_events: Vec<EntryEvent>,
     /// The increments of each counter.
-    #[serde(default)]
     pub counters: BTreeMap<String, Vec<EntryEvent>>,
     /// How locks reached their waiters, or `None` if the run had no calm phase.
-    #[serde(default)]
     pub hand_offs: Option<Vec<HandOff>>,
     /// Keys that clients wrote to servers of other applications.
-    #[serde(default)]
     pub keys_at_strangers: Vec<String>,
     /// When clients were told to end their workers.
     #[serde(rename = "until")]

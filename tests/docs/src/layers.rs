@@ -29,7 +29,7 @@ fn sources(path: PathBuf) -> Vec<PathBuf> {
     }
 }
 
-/// What follows `crate::` outside of comments, macros, tests, and the re-exports of former names.
+/// What follows `crate::` outside of comments, macros and tests.
 fn used_modules(code: &str) -> impl Iterator<Item = &str> {
     let lines = code.lines().take_while(|line| *line != "mod tests {");
     let lines = lines.filter(|line| !line.contains("$crate"));

@@ -65,9 +65,9 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// Adds a tenant to a host of this release, makes its calls, and removes it while it holds `lock`. A deployment waits for that.
+    /// Adds a tenant to a host, makes its calls, and removes it while it holds `lock`. A deployment waits for that.
     pub(crate) fn add_use_and_remove(&self, place: usize, tenant: usize, operations: &[Operation], lock: &str) {
-        let Some(host) = self.own_host(place) else { return };
+        let Some(host) = self.host(place) else { return };
         let change = |request| self.command(&host, &request);
         let removed = change(Request::Add { tenant }).and_then(|()| {
             for operation in operations {
@@ -81,9 +81,9 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// Changes the policy and the builds of a tenant in a host of this release.
+    /// Changes the policy and the builds of a tenant in a host.
     pub(crate) fn change(&self, place: usize, tenant: usize, round: usize) {
-        let Some(host) = self.own_host(place) else { return };
+        let Some(host) = self.host(place) else { return };
         match self.command(&host, &Request::Change { tenant, round }) {
             Ok(()) => self.history().changed_tenants += 1,
             Err(why) => self.history().failures.push(why),
@@ -95,11 +95,6 @@ impl<'a> Fleet<'a> {
             Ok(Answer::Done) => Ok(()),
             other => Err(format!("{request:?} failed in process {}: {other:?}", host.number)),
         }
-    }
-
-    /// The host of this place, or its neighbour if it has the other release.
-    fn own_host(&self, place: usize) -> Option<Arc<HostProcess>> {
-        self.host(if self.installation.has_other_release() { OTHER_RELEASE + 1 } else { place })
     }
 
     fn call_in(&self, host: &HostProcess, tenant: usize, operation: &Operation) {

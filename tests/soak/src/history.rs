@@ -16,16 +16,13 @@ pub(crate) struct History {
     /// How long the run was meant to last.
     pub(crate) seconds: u64,
     /// Whether the run fails if it has too few samples to judge growth.
-    #[serde(default)]
     pub(crate) requires_growth_check: bool,
     /// Whether the servers have the replicas that quorum locks need.
     pub(crate) quorum: bool,
     pub(crate) calls: Vec<Call>,
     /// How many tenants were added, used and removed.
-    #[serde(default)]
     pub(crate) removed_tenants: usize,
     /// How often the policy and the builds of a tenant were changed.
-    #[serde(default)]
     pub(crate) changed_tenants: usize,
     /// The host processes by their numbers. A process that replaces another one has a new number.
     pub(crate) hosts: BTreeMap<u32, Host>,

@@ -44,9 +44,6 @@ impl Installation {
         std::fs::write(&config, settings::config(store, &self.serializer, &self.output.join("code")))?;
         let mut command = Command::new(self.beside.as_ref().filter(|_| other_release).unwrap_or(&self.host));
         command.arg(config).arg(&self.plugin).arg(&self.serializer);
-        if self.has_other_release() {
-            command.env("SOAK_BESIDE", "1");
-        }
         // Otherwise glibc keeps the memory of large values after they are freed, which looks like a leak.
         command.env("MALLOC_MMAP_THRESHOLD_", "131072");
         Ok(command)

@@ -10,7 +10,7 @@
 //!
 //! With `--beside COMMIT`, one host has the library of that commit. All components have its SDK, which both hosts accept.
 //! Locks and values have to pass in both directions. The run does not judge the other release's fallbacks and resources, or
-//! the growth of the servers' connections and subscriptions. Fence keys may stay for a day.
+//! the growth of the servers' connections and subscriptions.
 //!
 //! `cargo xtask soak` runs this program.
 

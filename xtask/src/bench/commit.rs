@@ -6,16 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use toml::{Table, Value};
+use toml::Table;
 use xshell::{Cmd, Shell, cmd};
 
 use crate::linked_workspace::{extract, section, write};
 use crate::steps::Steps;
 use crate::toolchain::WASM;
-
-const BENCH_MANIFEST: &str = "tests/bench/Cargo.toml";
-const BENCH_MAIN: &str = "tests/bench/src/main.rs";
-const ALLOCATOR_FEATURE: &str = "program-allocator";
 
 #[derive(Debug)]
 pub(super) struct Commit {
@@ -28,15 +24,9 @@ pub(super) struct Commit {
 impl Commit {
     /// Writes the copy. Files that an earlier call has written keep their dates, so cargo compiles them once.
     pub(super) fn copy(steps: &Steps, name: &str, target: &Path) -> Result<Self> {
-        let (shell, revision) = (steps.shell(), format!("{name}^{{commit}}"));
-        let id = cmd!(shell, "git rev-parse --quiet --verify --short=12 --end-of-options {revision}").read().ok();
-        let id =
-            id.with_context(|| format!("{name:?} is not a commit of this repository: give --against a hash, a branch or a tag"))?;
+        let (shell, id) = (steps.shell(), steps.commit_id("--against", name)?);
         let too_old = || format!("{name} has no bench that can be built like the present one: give --against a later commit");
-        let original = |file: &str| cmd!(shell, "git show {id}:{file}").ignore_stderr().read().with_context(too_old);
-        let mut bench: Table = original(BENCH_MANIFEST)?.parse()?;
-        let features =
-            section(&mut bench, "features").ok().filter(|features| features.contains_key("peers")).with_context(too_old)?;
+        let original = cmd!(shell, "git show {id}:Cargo.toml").ignore_stderr().read().with_context(too_old)?;
 
         let root = target.join("bench-against").join(&id);
         if !root.exists() {
@@ -44,15 +34,7 @@ impl Commit {
             extract(steps, &id, &["."], &partial)?;
             std::fs::rename(partial, &root)?;
         }
-        // Before this feature, the bench always had the program's allocator.
-        if !features.contains_key(ALLOCATOR_FEATURE) {
-            features.insert(ALLOCATOR_FEATURE.into(), Value::Array(Vec::new()));
-            write(&root.join(BENCH_MANIFEST), &toml::to_string(&bench)?)?;
-            let conditional = format!("#[cfg(feature = {ALLOCATOR_FEATURE:?})]\n#[global_allocator]");
-            write(&root.join(BENCH_MAIN), &original(BENCH_MAIN)?.replace("#[global_allocator]", &conditional))?;
-        }
-        let (mut manifest, mut present): (Table, Table) =
-            (original("Cargo.toml")?.parse()?, shell.read_file("Cargo.toml")?.parse()?);
+        let (mut manifest, mut present): (Table, Table) = (original.parse()?, shell.read_file("Cargo.toml")?.parse()?);
         manifest.insert("profile".into(), section(&mut present, "profile")?.clone().into());
         let version = section(section(&mut manifest, "workspace")?, "package")?.get_mut("version").with_context(too_old)?;
         *version = format!("{}+{id}", version.as_str().with_context(too_old)?).into();
@@ -115,25 +97,24 @@ mod tests {
 
     const WORKSPACE: &str = "[workspace]\nresolver = '3'\nmembers = ['tests/bench']\npackage.version = '0.1.0'\n";
     const BENCH: &str = "[package]\nname = 'tiny'\nedition = '2024'\nversion.workspace = true\n\
-        [features]\npeers = []\n[dependencies]\npart = { path = '../../part', version = '=0.1.0' }";
+        [dependencies]\npart = { path = '../../part', version = '=0.1.0' }";
     const MAIN: &str = r#"fn main() { println!("{}", part::SIDE) }"#;
 
     #[test]
-    fn commit_gets_the_present_profile_and_allocator_and_keeps_its_own_crates() -> Result<()> {
+    fn commit_gets_the_present_profile_and_keeps_its_own_crates() -> Result<()> {
         let steps = Steps::new()?;
         let (shell, folder) = (steps.shell(), steps.shell().create_temp_dir()?);
         let (_there, target) = (shell.push_dir(folder.path()), folder.path().join("target"));
         shell.write_file("Cargo.toml", WORKSPACE)?;
         shell.write_file("part/Cargo.toml", "[package]\nname = 'part'\nedition = '2024'\nversion.workspace = true")?;
         shell.write_file("part/src/lib.rs", "pub const SIDE: u8 = 1;")?;
-        shell.write_file(BENCH_MANIFEST, BENCH)?;
-        shell.write_file(BENCH_MAIN, format!("#[global_allocator]\nstatic ALLOCATOR: Missing = Missing;\n{MAIN}"))?;
+        shell.write_file("tests/bench/Cargo.toml", BENCH)?;
+        shell.write_file("tests/bench/src/main.rs", MAIN)?;
         cmd!(shell, "git init --quiet").run()?;
         cmd!(shell, "git add .").run()?;
         cmd!(shell, "git -c user.name=test -c user.email=test@example.com commit --quiet --no-gpg-sign -m first").run()?;
         shell.write_file("Cargo.toml", format!("{WORKSPACE}[profile.new]\ninherits = 'dev'"))?;
         shell.write_file("part/src/lib.rs", "pub const SIDE: u8 = 2;")?;
-        shell.write_file(BENCH_MAIN, MAIN)?;
 
         for is_first in [true, false] {
             let commit = Commit::copy(&steps, "HEAD", &target)?;

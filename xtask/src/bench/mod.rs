@@ -69,8 +69,8 @@ pub(crate) struct Options {
     /// ratios. It is noisy if the medians differ but the runs overlap, and otherwise the same. Chance marks about one case in a
     /// hundred, so repeat a slower case on its own.
     ///
-    /// The commit is copied to target/bench-against, and runs its own code of each case, with the present toolchain, profiles and
-    /// allocator. Bounds are not checked. Sizes, counts, handlers in Python and TypeScript, and the groups load, overload, sdk, extism
+    /// The commit is copied to target/bench-against, and runs its own code of each case, with the present toolchain and
+    /// profiles. Bounds are not checked. Sizes, counts, handlers in Python and TypeScript, and the groups load, overload, sdk, extism
     /// and sidecar are not compared.
     #[arg(long, value_name = "COMMIT")]
     against: Option<String>,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use toml::Table;
 use xshell::cmd;
 
@@ -15,11 +15,7 @@ const LIBRARY: &str = "bellwether-beside";
 
 /// Returns the file of the program, and the directory of the components.
 pub(super) fn build(steps: &Steps, commit: &str) -> Result<(PathBuf, PathBuf)> {
-    let shell = steps.shell();
-    let revision = format!("{commit}^{{commit}}");
-    let id = cmd!(shell, "git rev-parse --quiet --verify --short=12 --end-of-options {revision}")
-        .read()
-        .with_context(|| format!("{commit:?} is not a commit of this repository: give --beside a hash, a branch or a tag"))?;
+    let (shell, id) = (steps.shell(), steps.commit_id("--beside", commit)?);
     let components = build_components(steps, &id)?;
     let workspace = steps.target().join("soak/beside");
     let program = format!("bellwether-soak-host-{id}");

@@ -1,7 +1,7 @@
 //! `cache-*`, `near-*`, `herd-claim` and `entry-overhead`: the cost of caches, compared with raw commands for the same bytes and
 //! with the crate `cached`. `outage-*` and `herd-soft-p99`: the effect of outages and refreshes on callers.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bellwether::cache::{Cache, Caches, StageChoice};
@@ -181,21 +181,7 @@ async fn by_tasks<F>(call: impl Fn() -> F + Clone + Send + Sync + 'static) -> an
 where
     F: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
-    let start = Instant::now();
-    let mut tasks = tokio::task::JoinSet::new();
-    for _ in 0..TASKS {
-        let call = call.clone();
-        tasks.spawn(async move {
-            for _ in 0..CALLS {
-                call().await?;
-            }
-            anyhow::Ok(())
-        });
-    }
-    while let Some(done) = tasks.join_next().await {
-        done??;
-    }
-    Ok(start.elapsed())
+    crate::pinned::by_tasks(TASKS, CALLS, move |_, _| call()).await
 }
 
 /// Returns a document of about 1 KiB as a CBOR text string.

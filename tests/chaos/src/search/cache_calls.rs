@@ -56,7 +56,7 @@ pub(super) enum CacheCall {
     Add,
     /// Does that twice at once, so that both share a request.
     AddTwice,
-    /// Does that by a read and a swap, as 0.1.0 does.
+    /// Does that by a read and a swap.
     AddBySwap,
     AddUnderLock,
     Touch,

@@ -117,8 +117,7 @@ impl Tenants {
 
 fn stage_options() -> StageOptions {
     let limits = StageLimits { deadline: PATIENCE, wait: PATIENCE, ..StageLimits::default() };
-    // An entry records the name of its stage, and another release may have no stages of tenants.
-    StageOptions::default().limits(limits).by_default(std::env::var_os("SOAK_BESIDE").is_none())
+    StageOptions::default().limits(limits).by_default(true)
 }
 
 /// The workload stays within these. So a refusal shows a period that did not renew, or a share that was not given back.
