@@ -9,7 +9,7 @@ use crate::call::built;
 use crate::run::guest;
 use crate::support::{Ended, bellwether, finish, has, on, redis, run, start, until};
 
-fn config(text: &str) -> NamedTempFile {
+pub(crate) fn config(text: &str) -> NamedTempFile {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, format!("version = 1\n{text}")).unwrap();
     file

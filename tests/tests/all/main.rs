@@ -25,6 +25,7 @@ mod cbor_calls;
 mod clocks;
 mod connections;
 mod entry_calls;
+mod fixtures;
 mod fuzz_corpus;
 mod harness;
 mod herd;

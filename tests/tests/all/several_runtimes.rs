@@ -16,15 +16,12 @@ use futures_util::future::join_all;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
+use crate::fixtures::runtime;
+
 const MOMENT: Duration = Duration::from_millis(200);
 
 /// Longer than any test, so that no poll makes up for a notification.
 const NEVER: Duration = Duration::from_mins(10);
-
-/// It runs only during [`run`].
-fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().unwrap()
-}
 
 #[track_caller]
 fn run<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {

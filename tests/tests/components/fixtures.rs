@@ -1,11 +1,14 @@
-//! The policies, tenants and servers that tests of several modules use.
+//! The policies, tenants, servers and components that tests of several modules use.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use bellwether::guest::Grant;
-use bellwether::{CallLimits, GuestPolicy, Runtime, Tenant};
+use bellwether::{CallLimits, GuestPolicy, Runtime, RuntimeBuilder, Tenant};
 use bellwether_tests::Cluster;
+use bellwether_tests::wait::PATIENCE;
+
+use crate::compiled::code_cache;
 
 /// The cluster of all tests that cause no fault. Each of them keeps to a prefix or to tenants of its own.
 pub(crate) static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start_without_replicas().unwrap());
@@ -23,4 +26,39 @@ pub(crate) fn within(limits: CallLimits) -> GuestPolicy {
 /// A new tenant. Unless its policy has a prefix, its guests use the same locks and caches as the runtime itself.
 pub(crate) fn unlisted(runtime: &Runtime, policy: GuestPolicy) -> Tenant {
     runtime.unlisted_tenant("own", policy).unwrap()
+}
+
+/// Returns a builder for a runtime with a separate memory store.
+pub(crate) fn builder() -> RuntimeBuilder {
+    Runtime::builder().code_cache(code_cache())
+}
+
+pub(crate) async fn is_locked(runtime: &Runtime, name: &str) -> bool {
+    runtime.locks().lock(name).is_locked().await.unwrap()
+}
+
+/// Repeats a question until the answer is yes, for as long as a slow machine may need.
+pub(crate) async fn until(what: &str, mut answer: impl AsyncFnMut() -> bool) {
+    let asking = async {
+        while !answer().await {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    assert!(tokio::time::timeout(PATIENCE, asking).await.is_ok(), "timed out waiting for {what}");
+}
+
+/// The content of a core module whose `run` succeeds at once.
+pub(crate) const SUCCEEDS: &str = r#"(func (export "run") (result i32) i32.const 0)"#;
+
+/// The text of a command of WASI 0.2 with these imports, around a core module that exports `run`.
+pub(crate) fn command_around(imports: &str, module: &str) -> String {
+    format!(
+        r#"(component
+            {imports}
+            (core module $m {module})
+            (core instance $i (instantiate $m))
+            (func $run (result (result)) (canon lift (core func $i "run")))
+            (instance (export "wasi:cli/run@0.2.6") (export "run" (func $run)))
+        )"#
+    )
 }

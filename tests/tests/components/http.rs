@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use crate::compiled::{code_cache, compiled};
-use crate::fixtures::unlisted;
+use crate::fixtures::{is_locked, unlisted};
 
 mod disconnects;
 
@@ -58,10 +58,6 @@ async fn get(guest: &HttpGuest, path: &str) -> (u16, Option<String>) {
 
 fn ok(text: &str) -> (u16, Option<String>) {
     (200, Some(text.to_owned()))
-}
-
-async fn is_locked(runtime: &Runtime, name: &str) -> bool {
-    runtime.locks().lock(name).is_locked().await.unwrap()
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use bellwether::{CallLimits, GuestError, Runtime};
 use bellwether_tests::Server;
 
 use crate::compiled::{code_cache, compiled, compiled_bytes};
-use crate::fixtures::{granted, unlisted, within};
+use crate::fixtures::{granted, is_locked, unlisted, within};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -84,10 +84,6 @@ async fn rule() -> (Runtime, Rule) {
 
 async fn misbehave(rule: &Rule, how: &'static str) -> Result<(), GuestError> {
     rule.call(move |rule, store| Box::pin(rule.call_misbehave(store, how))).await
-}
-
-async fn is_locked(runtime: &Runtime, name: &str) -> bool {
-    runtime.locks().lock(name).is_locked().await.unwrap()
 }
 
 #[tokio::test]

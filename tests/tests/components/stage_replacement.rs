@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use bellwether::Runtime;
 use bellwether::cache::Cache;
 use bellwether::cache::contract::{self, Filling, WriteOptions};
 use bellwether::envelope::digests;
@@ -11,12 +12,12 @@ use bellwether::error::{Corrupt, Error, Invalid};
 use bellwether::runtime::{StageOptions, StoreChoice, Wasm};
 use bellwether::store::EntryStore;
 use bellwether::store::memory::MemoryStore;
-use bellwether::{Runtime, RuntimeBuilder};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
 use crate::cbor_calls::CborCalls as _;
-use crate::compiled::{code_cache, compiled, compiled_bytes};
+use crate::compiled::{compiled, compiled_bytes};
+use crate::fixtures::builder;
 
 /// The value that the stages of [`build`] can store.
 const VALUE: [u8; 100] = [0; 100];
@@ -91,10 +92,6 @@ fn build(number: u8) -> Vec<u8> {
 
 fn wasm(number: u8) -> Wasm {
     Wasm::named(format!("build {number}"), build(number))
-}
-
-fn builder() -> RuntimeBuilder {
-    Runtime::builder().code_cache(code_cache())
 }
 
 fn open(runtime: &Runtime, stage: &str) -> Cache {

@@ -7,19 +7,14 @@ use bellwether::error::{Corrupt, Error};
 use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, StageSettings, StoreChoice};
 use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions};
 use bellwether::store::memory::MemoryStore;
-use bellwether::{Runtime, RuntimeBuilder};
 use bellwether_tests::component;
 use bytes::Bytes;
 
 use crate::compiled::{code_cache, compiled};
-use crate::fixtures::CLUSTER;
+use crate::fixtures::{CLUSTER, builder};
 
 fn zstd() -> PathBuf {
     compiled("stage-zstd")
-}
-
-fn builder() -> RuntimeBuilder {
-    Runtime::builder().code_cache(code_cache())
 }
 
 fn load(file: &Path, limits: StageLimits, settings: &StageSettings) -> Result<StageComponent, Error> {

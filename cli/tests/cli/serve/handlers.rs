@@ -1,12 +1,7 @@
 //! What operators learn of handlers, and handlers that were written for other hosts.
 
 use super::*;
-
-fn config(text: &str) -> tempfile::NamedTempFile {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, format!("version = 1\n{text}")).unwrap();
-    file
-}
+use crate::debugging::config;
 
 #[test]
 fn serve_reports_why_a_handler_of_wasi_0_2_failed() {

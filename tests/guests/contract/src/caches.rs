@@ -7,14 +7,10 @@ use crate::bindings::bellwether::sync::cache::{
     SetOptions, Stage, TimeToLive, Vacancy, ValueForm,
 };
 use crate::bindings::bellwether::sync::types::{Error, ErrorKind, Expiry, Wait};
+use crate::defaults::defaults;
 use crate::kind;
 
 const ENTRY: EntryOptions<'static> = EntryOptions { content: None, extension: None };
-
-fn defaults() -> Options<'static> {
-    let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Default);
-    Options { version: None, expire: Expiry::Default, herd: Herd::Default, identity, serializer, compressor, extension: None }
-}
 
 fn texts(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|&text| text.to_owned()).collect()

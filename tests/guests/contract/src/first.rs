@@ -1,12 +1,15 @@
 //! A program that imports `bellwether:sync@1.0.0`, the first version that hosts serve.
 
-use bindings::bellwether::sync::cache::{self, Cache, EntryOptions, Expiry, Herd, Stage};
+use bindings::bellwether::sync::cache::{Cache, EntryOptions, Expiry};
 use bindings::bellwether::sync::lock::{self, Lock, Target, Wait};
+
+use crate::defaults::defaults;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
     wit_bindgen::generate!({ path: "first.wit" });
 }
+mod defaults;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = lock::Options {
@@ -21,18 +24,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for name in ["free", "held"] {
         println!("{name} {}", Lock::open(&Target::One(name.to_owned()), &options)?.acquire(Wait::None)?.is_some());
     }
-    let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Default);
-    let options = cache::Options {
-        version: None,
-        expire: Expiry::Default,
-        herd: Herd::Default,
-        identity,
-        serializer,
-        compressor,
-        extension: None,
-    };
     let deleted =
-        Cache::open("pages", &options)?.delete(&["home".to_owned()], &EntryOptions { content: None, extension: None })?;
+        Cache::open("pages", &defaults())?.delete(&["home".to_owned()], &EntryOptions { content: None, extension: None })?;
     println!("deleted {deleted}");
     Ok(())
 }

@@ -1,26 +1,17 @@
 //! Gives `apply` and `limit` the worst arguments, and then writes until its `write_bytes` are spent.
 
-use bindings::bellwether::sync::cache::{
-    Cache, Expiry, Herd, LimitAction, Operation, Options, Rate, SetOptions, Stage, TakeOptions,
-};
+use bindings::bellwether::sync::cache::{Cache, LimitAction, Operation, Rate, SetOptions, TakeOptions};
+
+use crate::defaults::defaults;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
     wit_bindgen::generate!({ path: "../../../wit/sync", world: "imports" });
 }
+mod defaults;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Default);
-    let options = Options {
-        version: None,
-        expire: Expiry::Default,
-        herd: Herd::Default,
-        identity,
-        serializer,
-        compressor,
-        extension: None,
-    };
-    let cache = Cache::open("counters", &options)?;
+    let cache = Cache::open("counters", &defaults())?;
     let apply = |key: &str, operation: &Operation, expire, tags| {
         let tags = (0..tags).map(|tag: u32| tag.to_string()).collect();
         cache.apply(key, operation, &SetOptions { content: None, expire, tags, extension: None })

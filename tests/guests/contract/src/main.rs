@@ -7,6 +7,7 @@ mod bindings {
     wit_bindgen::generate!({ path: "../../../wit/sync", world: "imports" });
 }
 mod caches;
+mod defaults;
 mod locks;
 mod updates;
 

@@ -1,22 +1,12 @@
 //! Scenarios for updates and rate limits.
 
 use crate::bindings::bellwether::sync::cache::{
-    Applied, Cache, Change, CommitOptions, CommitOutcome, EntryOptions, Expiry, Herd, LimitAction, Operation, Options, Rate,
-    SetOptions, Stage, TakeOptions,
+    Applied, Cache, Change, CommitOptions, CommitOutcome, EntryOptions, LimitAction, Operation, Rate, SetOptions, TakeOptions,
 };
+use crate::defaults::defaults;
 
 fn open() -> Cache {
-    let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Default);
-    let options = Options {
-        version: None,
-        expire: Expiry::Default,
-        herd: Herd::Default,
-        identity,
-        serializer,
-        compressor,
-        extension: None,
-    };
-    Cache::open("counters", &options).unwrap()
+    Cache::open("counters", &defaults()).unwrap()
 }
 
 pub(crate) fn revisions() {

@@ -1,14 +1,14 @@
 //! An address is not a server: it moves, goes to a stranger, or leads to several.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::error::{Error, Invalid};
-use bellwether::store::{Store, StoreBuilder};
 use bellwether::{Caches, Locks};
 use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Proxy, Server, ServerOptions, until};
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::fixtures::{cluster_of_one, open};
 
 mod moves;
 // These tests replace the resolver of glibc, and listen on further addresses of the loopback.
@@ -23,10 +23,6 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// How soon a process must use the server to which its address now leads. It checks the address every 8 s.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
-
-async fn open(url: &str) -> Arc<dyn Store> {
-    StoreBuilder::new(url).open().await.unwrap()
-}
 
 /// A primary, and a replica that has its data.
 fn primary_and_replica() -> (Server, Server) {
@@ -45,16 +41,6 @@ fn wait_until_linked(replica: &Server) {
 /// Starts a server that does not tell its run id.
 fn anonymous_server() -> Server {
     Server::start_with(ServerOptions::default().with(&["rename-command", "INFO", "\"\""])).unwrap()
-}
-
-/// Starts a node that is a cluster by itself.
-fn cluster_of_one(port: Option<u16>) -> Server {
-    let node = Server::start_with(ServerOptions { port, ..ServerOptions::default() }.with(&["cluster-enabled", "yes"])).unwrap();
-    let slots: Vec<_> = (0..16384).map(|slot| slot.to_string()).collect();
-    node.command::<()>(&["CLUSTER", "ADDSLOTS"].into_iter().chain(slots.iter().map(String::as_str)).collect::<Vec<_>>()).unwrap();
-    let is_whole = || Ok(node.command::<String>(&["CLUSTER", "INFO"])?.contains("cluster_state:ok").then_some(()));
-    until("the node to be a cluster", is_whole).unwrap();
-    node
 }
 
 /// Takes locks until one is on this server.

@@ -7,16 +7,10 @@ use bellwether::store::Notification;
 
 use super::*;
 use crate::attempts::{Attempts, next_but_calls};
+use crate::fixtures::demote;
 
 fn url(address: &Proxy) -> String {
     format!("redis://127.0.0.1:{}", address.port())
-}
-
-/// Makes `old` a replica that never gets the data of `new`.
-fn demote(old: &Server, new: &Server) {
-    new.command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
-    old.command::<()>(&["CONFIG", "SET", "masterauth", "wrong"]).unwrap();
-    old.command::<()>(&["REPLICAOF", "127.0.0.1", &new.port().to_string()]).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -83,7 +83,7 @@ async fn process_follows_a_name_to_a_server_that_does_not_tell_who_it_is() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_follows_a_name_to_another_cluster_but_not_its_old_address() {
-    let (old, new) = (cluster_of_one(None), cluster_of_one(None));
+    let (old, new) = (cluster_of_one(ServerOptions::default()), cluster_of_one(ServerOptions::default()));
     for node in [&old, &new] {
         // A node without peers does not know its address.
         node.command::<()>(&["CONFIG", "SET", "cluster-announce-ip", "127.0.0.1"]).unwrap();

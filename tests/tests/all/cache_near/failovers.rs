@@ -4,6 +4,7 @@ use bellwether_tests::commands::Counting;
 use bellwether_tests::{Proxy, until};
 
 use super::*;
+use crate::fixtures::demote;
 
 /// How long a near cache may return copies from a server that is no longer a primary. It asks each server for its role once a
 /// second.
@@ -25,13 +26,6 @@ async fn expect_copies_again(here: &Cache, there: &Cache, servers: &[&Server]) {
     wait_for_copy(here, "a", servers).await;
     there.set("a", &3, None).await.unwrap();
     wait_for_value(here, "a", Some(3)).await;
-}
-
-fn turn_into_a_replica(old: &Server, new: &Server) {
-    new.command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
-    // Without this, the old primary would soon replicate new writes, and send invalidation messages for them.
-    old.command::<()>(&["CONFIG", "SET", "masterauth", "wrong"]).unwrap();
-    old.command::<()>(&["REPLICAOF", "127.0.0.1", &new.port().to_string()]).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,7 +77,7 @@ async fn changed_host_name_moves_requests_and_tracking_together() {
     wait_for_copy(&here, "a", &[&old]).await;
     wait_for_value(&there, "a", Some(1)).await;
 
-    turn_into_a_replica(&old, &new);
+    demote(&old, &new);
     // The server sends no invalidation messages yet. Requests still go to the old server, which keeps its connections open.
     wait_for_request(&here, "a", &old).await;
     name.lead_to(new.port());

@@ -8,6 +8,7 @@ use bellwether_tests::{Sentinel, until};
 use bytes::Bytes;
 
 use super::*;
+use crate::fixtures::value_on;
 
 /// Opens a cache with its own connections. Its claims outlast the test.
 async fn opened(url: &str, name: &str) -> Cache {
@@ -48,14 +49,6 @@ async fn filled(vacancy: &Vacancy, tag: Option<&str>) -> bool {
 
 fn key_of_tag(cache: &Cache, tag: &str) -> String {
     tag_key(&entry_prefix(&Prefix::default(), cache.name()).unwrap(), tag)
-}
-
-/// Returns the value of a key on one server, which may be a replica.
-fn value_on(server: &Server, key: &str) -> Option<Vec<u8>> {
-    let mut connection = server.connection().unwrap();
-    // Replicas in a cluster need READONLY. Other servers reject it, which does not matter.
-    let _ = redis::cmd("READONLY").query::<()>(&mut connection);
-    redis::cmd("GET").arg(key).query(&mut connection).unwrap()
 }
 
 /// Waits until the replicas have the same value as their primary.

@@ -11,12 +11,14 @@ use std::{env, thread};
 use bellwether_tests::{Proxy, Server, ServerOptions, until};
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, join_all};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use self::calls::Client;
 use self::table::{Call, Case, Ending, Exception, Holder, Next};
+
+use crate::fixtures::runtime;
 
 mod calls;
 mod table;
@@ -44,10 +46,6 @@ struct Caller {
     // Dropped before its runtime.
     _parked: Option<LocalBoxFuture<'static, ()>>,
     client: Client,
-}
-
-fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().unwrap()
 }
 
 impl Scene<'_> {

@@ -12,6 +12,8 @@ use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 use tokio::time::Instant;
 
+use crate::fixtures::value_on;
+
 mod distance;
 mod failovers;
 mod healthy_servers;
@@ -47,10 +49,7 @@ fn at_least(count: u32) -> Quorum {
 
 /// Returns the token that a server, which may be a replica, has for the lock `lock`.
 fn holder(server: &Server) -> Option<String> {
-    let mut connection = server.connection().unwrap();
-    // Replicas in a cluster need READONLY. Other servers reject it, which does not matter.
-    let _ = redis::cmd("READONLY").query::<()>(&mut connection);
-    redis::cmd("GET").arg("lock").query(&mut connection).unwrap()
+    value_on(server, "lock").map(|token| String::from_utf8(token).unwrap())
 }
 
 /// Stops replication to a replica, which still answers clients.

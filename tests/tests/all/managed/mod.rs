@@ -13,15 +13,13 @@ use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE, with_limit};
 use bellwether_tests::{Server, ServerOptions, until};
 use tokio::time::{Instant, sleep};
 
+use crate::fixtures::open;
+
 mod eviction;
 mod no_touch;
 mod shards;
 
 const SECOND: Duration = Duration::from_secs(1);
-
-async fn open(url: &str) -> Arc<dyn Store> {
-    StoreBuilder::new(url).open().await.unwrap()
-}
 
 /// Starts a server without these commands.
 fn without(commands: &[&str]) -> Server {

@@ -5,21 +5,11 @@ use std::net::TcpListener;
 use bellwether_tests::process::free_port;
 
 use super::*;
-
-/// Starts a node that owns all slots of its cluster.
-fn node(options: ServerOptions) -> Server {
-    let server = Server::start_with(options.with(&["cluster-enabled", "yes"])).unwrap();
-    let slots: Vec<_> = (0..16384).map(|slot| slot.to_string()).collect();
-    let command: Vec<_> = ["CLUSTER", "ADDSLOTS"].into_iter().chain(slots.iter().map(String::as_str)).collect();
-    server.command::<()>(&command).unwrap();
-    let is_whole = || Ok(server.command::<String>(&["CLUSTER", "INFO"])?.contains("cluster_state:ok").then_some(()));
-    until("the node to be a cluster", is_whole).unwrap();
-    server
-}
+use crate::fixtures::cluster_of_one;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn multi_lock_over_several_shards_is_rejected_with_a_remedy() {
-    let server = node(ServerOptions::default());
+    let server = cluster_of_one(ServerOptions::default());
     let locks = Locks::new(open(&server.url()).await);
     let several = |names: [&str; 3]| locks.multi_lock(names);
     let error = several(["{a}1", "{a}2", "b"]).acquire_within(10 * SECOND).await.unwrap_err();
@@ -31,7 +21,7 @@ async fn multi_lock_over_several_shards_is_rejected_with_a_remedy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_over_several_shards_is_stored() {
-    let server = node(ServerOptions::default());
+    let server = cluster_of_one(ServerOptions::default());
     let cache = bellwether::Caches::new(open(&server.url()).await).cache("pages").open().unwrap();
     for keys in [["a", "b", "c"], ["d", "e", "f"]] {
         cache.get_or_insert_many_with(keys, |_| async { vec![1, 2, 3] }).await.unwrap();
@@ -44,7 +34,7 @@ async fn cluster_that_announces_unreachable_addresses_is_explained() {
     // One port refuses connections, as behind a NAT without a forwarding rule. The other accepts them and never replies.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     for announced in [free_port().unwrap(), silent.local_addr().unwrap().port()] {
-        let server = node(ServerOptions::default().with(&["cluster-announce-port", &announced.to_string()]));
+        let server = cluster_of_one(ServerOptions::default().with(&["cluster-announce-port", &announced.to_string()]));
         let timeout = 4 * SECOND;
         let begun = Instant::now();
         let error = StoreBuilder::new(format!("redis+cluster://127.0.0.1:{}", server.port()))

@@ -12,6 +12,7 @@ use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, until};
 
 use crate::attempts::{Attempts, acquire_request};
+use crate::fixtures::token;
 
 mod caches;
 mod continuous;
@@ -49,10 +50,6 @@ fn locks(store: Arc<dyn Store>) -> Locks {
 
 fn keys(name: &str) -> LockKeys {
     LockKeys::new(&prefix(), name).unwrap()
-}
-
-fn token() -> Token {
-    Token::random().unwrap()
 }
 
 fn minutes(count: u32) -> Millis {

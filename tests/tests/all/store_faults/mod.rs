@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bellwether::Error;
 use bellwether::cache::{Caches, Found, Herd};
-use bellwether::clock::{Millis, Wait};
+use bellwether::clock::Wait;
 use bellwether::error::{Invalid, Limit, Unavailable, UnavailableReason};
 use bellwether::glob::Glob;
 use bellwether::lock::Locks;
@@ -27,6 +27,7 @@ mod outdated_sentinel;
 mod refusals;
 
 use crate::attempts::{Attempts, next_but_calls};
+use crate::fixtures::{lock, ms, outage, token};
 
 const LIMIT: Duration = Duration::from_secs(1);
 
@@ -60,31 +61,12 @@ async fn refused_within(url: &str, connect_timeout: Duration) -> Unavailable {
     }
 }
 
-fn lock(name: &str) -> LockKeys {
-    LockKeys::new(&Prefix::default(), name).unwrap()
-}
-
-fn token() -> Token {
-    Token::random().unwrap()
-}
-
-fn ms(millis: u64) -> Millis {
-    Millis::new("time", Duration::from_millis(millis)).unwrap()
-}
-
 fn entry(key: &str, size: usize) -> Entry {
     Entry { key: key.into(), bytes: vec![b'x'; size].into() }
 }
 
 fn acquired(attempt: &Attempt) -> bool {
     matches!(attempt, Attempt::Acquired { .. })
-}
-
-fn outage<T: std::fmt::Debug>(outcome: Result<T, Error>) -> UnavailableReason {
-    match outcome {
-        Err(Error::Unavailable(Unavailable { why, .. })) => why,
-        other => panic!("{other:?} instead of an unavailable store"),
-    }
 }
 
 /// Repeats a request until the store answers again.

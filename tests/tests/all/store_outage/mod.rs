@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::Error;
-use bellwether::clock::Millis;
-use bellwether::error::{Unavailable, UnavailableReason};
-use bellwether::names::{LockKeys, Prefix};
+use bellwether::error::UnavailableReason;
 use bellwether::store::{Attempt, Entry, Release, ReleaseOutcome, Store, StoreBuilder, Token};
 use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE};
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
@@ -22,6 +20,7 @@ mod temporary_states;
 
 use crate::attempts::Attempts;
 use crate::entry_calls::EntryCalls as _;
+use crate::fixtures::{lock, ms, outage};
 use crate::stepped_clock::{timed, timed_slowly};
 
 /// The response timeout.
@@ -43,21 +42,6 @@ async fn open(url: &str) -> Arc<dyn Store> {
 
 fn entry(key: &str) -> Entry {
     Entry { key: key.into(), bytes: vec![b'x'; 10].into() }
-}
-
-fn ms(millis: u64) -> Millis {
-    Millis::new("time", Duration::from_millis(millis)).unwrap()
-}
-
-fn lock(name: &str) -> LockKeys {
-    LockKeys::new(&Prefix::default(), name).unwrap()
-}
-
-fn outage<T: std::fmt::Debug>(outcome: Result<T, Error>) -> UnavailableReason {
-    match outcome {
-        Err(Error::Unavailable(Unavailable { why, .. })) => why,
-        other => panic!("{other:?} instead of an unavailable store"),
-    }
 }
 
 /// Makes many calls, which all have to fail at their first poll. So none has waited for a connection, a reply or a timer.

@@ -1,12 +1,7 @@
 //! Servers that come back while the runtime that noticed the outage has ended or is idle.
 
-use tokio::runtime::{Builder, Runtime};
-
 use super::*;
-
-fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().unwrap()
-}
+use crate::fixtures::runtime;
 
 #[test]
 fn recovery_is_noticed_after_the_runtime_that_checked_has_ended() {

@@ -46,6 +46,7 @@ mod wait_queues;
 mod watches;
 
 use crate::attempts::{Attempts, acquire_request, next_but_calls};
+use crate::fixtures::{lock, ms, token};
 use crate::shared_servers::{CLUSTER, SENTINEL};
 
 macro_rules! every_store {
@@ -178,18 +179,6 @@ every_store! {
     tags::tagged_entry_is_claimed_and_filled_like_any_other
     tags::delete_matching_invalidates_tags_and_does_not_count_them
     model::store_matches_the_model_for_any_sequence
-}
-
-fn lock(name: &str) -> LockKeys {
-    LockKeys::new(&Prefix::default(), name).unwrap()
-}
-
-fn token() -> Token {
-    Token::random().unwrap()
-}
-
-fn ms(millis: u64) -> Millis {
-    Millis::new("time", Duration::from_millis(millis)).unwrap()
 }
 
 const LONG: u64 = 60_000;

@@ -1,5 +1,6 @@
 //! Wait queues of locks, as every store must handle them.
 
+use super::shared_locks::{granted, release_lock};
 use super::*;
 
 const JOINS: QueueMode = QueueMode { joins: true, fair: false, brief: true };
@@ -10,17 +11,6 @@ fn busy(attempt: Attempt) -> u64 {
         Attempt::Busy { fence, .. } => fence,
         Attempt::Acquired { .. } => panic!("the lock is not busy"),
     }
-}
-
-async fn granted(watch: &mut Watch) -> (Token, u64) {
-    match timeout(PATIENCE, next_but_calls(watch)).await.unwrap() {
-        Notification::Granted { token, fence, .. } => (token, fence),
-        other => panic!("{other:?} instead of a grant"),
-    }
-}
-
-async fn release_lock(store: &Shared, lock: &LockKeys, token: &Token) -> ReleaseOutcome {
-    store.release(lock, Release::of(token)).await.unwrap()
 }
 
 pub(crate) async fn release_grants_the_lock_to_the_first_waiter(store: Shared, name: &str) {

@@ -4,6 +4,7 @@ use bellwether::Tenant;
 use bellwether::runtime::Wasm;
 
 use super::*;
+use crate::fixtures::{SUCCEEDS, command_around};
 
 async fn tenant() -> Tenant {
     unlisted(&builder().build().await.unwrap(), granted())
@@ -27,15 +28,7 @@ fn assert_says(text: &str, parts: &[&str]) {
 
 /// A component with a `run` function of WASI 0.2 that returns at once, and with additional imports.
 fn command(imports: &str) -> String {
-    format!(
-        r#"(component
-            {imports}
-            (core module $m (func (export "run") (result i32) i32.const 0))
-            (core instance $i (instantiate $m))
-            (func $run (result (result)) (canon lift (core func $i "run")))
-            (instance (export "wasi:cli/run@0.2.6") (export "run" (func $run)))
-        )"#
-    )
+    command_around(imports, SUCCEEDS)
 }
 
 #[tokio::test]

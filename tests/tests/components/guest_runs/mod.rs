@@ -25,14 +25,9 @@ use bellwether::{CallLimits, Guest, GuestError, GuestPolicy, GuestRun, Locks, Ru
 use bellwether_tests::wait::PATIENCE;
 
 use crate::compiled::{code_cache, compiled};
-use crate::fixtures::{granted, unlisted, within};
+use crate::fixtures::{builder, granted, unlisted, until, within};
 
 static PROBE: LazyLock<PathBuf> = LazyLock::new(|| compiled("test-probe"));
-
-/// Returns a builder for a runtime with a separate memory store.
-fn builder() -> RuntimeBuilder {
-    Runtime::builder().code_cache(code_cache())
-}
 
 /// Loads the guest `probe` into such a runtime, with all rights.
 async fn probe() -> (Runtime, Guest) {
@@ -86,16 +81,6 @@ async fn run_with(guest: &Guest, args: &str, given: GuestRun) -> Ran {
 
 async fn is_held(locks: &Locks, name: &str) -> bool {
     locks.lock(name).is_locked().await.unwrap()
-}
-
-/// Repeats a question until the answer is yes, for as long as a slow machine may need.
-async fn until(what: &str, mut answer: impl AsyncFnMut() -> bool) {
-    let asking = async {
-        while !answer().await {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    assert!(tokio::time::timeout(PATIENCE, asking).await.is_ok(), "timed out waiting for {what}");
 }
 
 #[tokio::test]

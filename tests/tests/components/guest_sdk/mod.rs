@@ -11,13 +11,8 @@ mod plain;
 use bellwether::runtime::{Capture, Output};
 use bellwether::{CallLimits, Guest, GuestPolicy, GuestRun, Runtime, RuntimeBuilder};
 
-use crate::compiled::{code_cache, compiled};
-use crate::fixtures::{granted, unlisted, within};
-
-/// Returns a builder for a runtime with a separate memory store.
-fn builder() -> RuntimeBuilder {
-    Runtime::builder().code_cache(code_cache())
-}
+use crate::compiled::compiled;
+use crate::fixtures::{builder, granted, unlisted, within};
 
 /// Loads the guest `test-sdk` into a new runtime, with all rights.
 async fn load(builder: RuntimeBuilder) -> (Runtime, Guest) {

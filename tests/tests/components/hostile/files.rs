@@ -8,9 +8,7 @@ use bellwether::{Error, GuestRun, Tenant};
 
 use super::platform::Platform;
 use super::{child, guests};
-
-/// A guest that ends at once.
-const GOOD: &str = r#"(func (export "run") (result i32) i32.const 0)"#;
+use crate::fixtures::{SUCCEEDS, command_around};
 
 #[test]
 fn hostile_files_are_refused_beside_a_neighbour() {
@@ -26,7 +24,7 @@ async fn all_kinds() {
     let whole = std::fs::read(&*child::GUEST).unwrap();
     let cut = (0..32).map(|part| whole[..whole.len() * part / 32].to_vec()).collect();
     platform.endure("guest, cut off at 32 places", refuse_all(tenant, cut)).await;
-    platform.endure("each byte of a guest changed", load_changed(tenant, &guests::component(GOOD))).await;
+    platform.endure("each byte of a guest changed", load_changed(tenant, &guests::component(SUCCEEDS))).await;
     let noise = (0..100_u32).map(|n| [b"\0asm\x0d\0\x01\0".as_slice(), &noise(n, 1000)].concat()).collect();
     platform.endure("noise after a good beginning", refuse_all(tenant, noise)).await;
     for (kind, text) in [
@@ -42,15 +40,7 @@ async fn all_kinds() {
 
 /// A guest with an import.
 fn importing(name: &str) -> String {
-    format!(
-        r#"(component
-            (import "{name}" (instance (export "f" (func))))
-            (core module $m {GOOD})
-            (core instance $i (instantiate $m))
-            (func $run (result (result)) (canon lift (core func $i "run")))
-            (instance (export "wasi:cli/run@0.2.6") (export "run" (func $run)))
-        )"#
-    )
+    command_around(&format!(r#"(import "{name}" (instance (export "f" (func))))"#), SUCCEEDS)
 }
 
 /// Bytes that look random, and are the same each time.

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 
 use super::child;
 use super::platform::Platform;
+use crate::fixtures::command_around;
 
 /// The time limit of each guest: the only setting that is not a default.
 pub(super) const DEADLINE: Duration = Duration::from_secs(2);
@@ -174,15 +175,7 @@ async fn run(guest: &Guest, command: &str, end: End) -> String {
 
 /// A component around a core module.
 pub(super) fn component(module: &str) -> Vec<u8> {
-    let text = format!(
-        r#"(component
-            (core module $m {module})
-            (core instance $i (instantiate $m))
-            (func $run (result (result)) (canon lift (core func $i "run")))
-            (instance (export "wasi:cli/run@0.2.6") (export "run" (func $run)))
-        )"#
-    );
-    wat::parse_str(text).unwrap()
+    wat::parse_str(command_around("", module)).unwrap()
 }
 
 mod floods {

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use crate::compiled::{code_cache, compiled, compiled_bytes};
 use crate::fixtures::granted;
+pub(crate) use crate::fixtures::until;
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -211,13 +212,4 @@ pub(crate) async fn is_held(runtime: &Runtime, tenant: &Tenant, name: &str) -> b
 
 pub(crate) async fn until_held(runtime: &Runtime, tenant: &Tenant, name: &str) {
     until(&format!("the lock {name} of {}", tenant.id()), async || is_held(runtime, tenant, name).await).await;
-}
-
-pub(crate) async fn until(what: &str, mut answer: impl AsyncFnMut() -> bool) {
-    let asking = async {
-        while !answer().await {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    assert!(timeout(PATIENCE, asking).await.is_ok(), "timed out waiting for {what}");
 }

@@ -12,7 +12,7 @@ use super::harness::{
     DAY, End, KINDS, Kind, Script, build, call_instance, call_plugin, is_held, runtime, until, until_held, wasm, with_quotas,
 };
 use super::settings::assert_invalid;
-use crate::fixtures::{CLUSTER, granted, unlisted};
+use crate::fixtures::{CLUSTER, granted, is_locked, unlisted};
 
 #[track_caller]
 fn assert_removed(end: End, removed: &Tenant) {
@@ -31,10 +31,6 @@ fn assert_shut_down(end: End) {
 fn assert_closed<T>(result: Result<T, Error>, id: &str) {
     let why = result.err().expect("it was accepted");
     assert!(matches!(why, Error::Denied(Denied::Closed(_))) && why.to_string().contains(id), "{why:?}");
-}
-
-async fn is_locked(runtime: &Runtime, name: &str) -> bool {
-    runtime.locks().lock(name).is_locked().await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,16 +3,17 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bellwether::Runtime;
 use bellwether::cache::Caches;
 use bellwether::error::{Error, Invalid, StageFault, StageKind};
 use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, Tenant, TenantQuotas};
 use bellwether::stage::component::{INLINE, StageEngine, StageEngineOptions};
 use bellwether::stage::{MaybeReady, Serializer, Stages};
-use bellwether::{Runtime, RuntimeBuilder};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
 use crate::compiled::{code_cache, compiled};
+use crate::fixtures::builder;
 
 const LONG: Duration = Duration::from_mins(1);
 const PAGE: u64 = 64 << 10;
@@ -51,10 +52,6 @@ fn counter(first: u8, more: &str) -> Vec<u8> {
             (instance (export "bellwether:core/serializer@1.3.0") (export "serialize" (func $f)) (export "deserialize" (func $f))))"#
     );
     wat::parse_str(text).unwrap()
-}
-
-fn builder() -> RuntimeBuilder {
-    Runtime::builder().code_cache(code_cache())
 }
 
 fn limits() -> StageLimits {
