@@ -204,7 +204,7 @@ impl Envelope {
     /// # Errors
     /// [`Limit::Size`] for a payload of 4 GiB or more.
     pub fn seal(&self, payload: &[u8]) -> Result<Bytes, Limit> {
-        layout::seal(self, payload).ok_or(Limit::Size { what: "payload", size: payload.len() as u64, max: u64::from(u32::MAX) })
+        layout::seal(self, self.version(), &[], &[], payload).ok_or_else(|| too_large(payload))
     }
 
     /// Combines envelope, tags and payload, in version 3. Without tags this is [`Envelope::seal`].
@@ -242,11 +242,10 @@ impl Envelope {
             (Some(cipher), _) => {
                 layout::seal_encrypted(self, &section, digests.as_slice().as_flattened(), payload, cipher, &random_bytes()?)
             }
-            (None, Some(digests)) => layout::seal_with_digests(self, &section, digests, payload),
-            (None, None) => layout::seal_tagged(self, &section, payload),
+            (None, Some(digests)) => layout::seal(self, WITH_DIGESTS, &section, digests, payload),
+            (None, None) => layout::seal(self, TAGGED, &section, &[], payload),
         };
-        let too_large = Limit::Size { what: "payload", size: payload.len() as u64, max: u64::from(u32::MAX) };
-        Ok(sealed.ok_or(too_large)?)
+        Ok(sealed.ok_or_else(|| too_large(payload))?)
     }
 
     /// Returns the envelope and the payload, without copying the payload. `key` is used in errors. For the tags see [`tags()`], and for the
@@ -295,6 +294,10 @@ impl Envelope {
         }
         Ok((envelope, opened.payload))
     }
+}
+
+fn too_large(payload: &[u8]) -> Limit {
+    Limit::Size { what: "payload", size: payload.len() as u64, max: u64::from(u32::MAX) }
 }
 
 /// 64 random bits that are not all 0.

@@ -64,18 +64,11 @@ impl Glob {
                     retry = Some((at, rest.clone()));
                     continue;
                 }
-                Some(token) => {
-                    let before = rest.clone();
-                    match rest.next() {
-                        Some(c) if token.takes(c) => true,
-                        Some(_) => {
-                            rest = before;
-                            false
-                        }
-                        // A longer match of the last `*` would leave even less text.
-                        None => return false,
-                    }
-                }
+                Some(token) => match rest.next() {
+                    Some(c) => token.takes(c),
+                    // A longer match of the last `*` would leave even less text.
+                    None => return false,
+                },
                 None if rest.as_str().is_empty() => return true,
                 None => false,
             };

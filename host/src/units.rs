@@ -35,8 +35,6 @@ pub enum UnitFault {
     Negative {
         /// The text.
         text: String,
-        /// `time` or `size`.
-        what: &'static str,
         /// The accepted forms.
         forms: &'static str,
     },
@@ -195,9 +193,7 @@ impl Kind {
     fn begin<'a>(&self, text: &'a str) -> Result<&'a str, UnitFault> {
         match text.trim() {
             "" => Err(UnitFault::Empty { forms: self.forms }),
-            less if less.starts_with(['-', '\u{2212}']) => {
-                Err(UnitFault::Negative { text: text.to_owned(), what: self.what, forms: self.forms })
-            }
+            less if less.starts_with(['-', '\u{2212}']) => Err(UnitFault::Negative { text: text.to_owned(), forms: self.forms }),
             begun => Ok(begun),
         }
     }

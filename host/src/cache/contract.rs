@@ -15,6 +15,7 @@ use smallvec::{SmallVec, smallvec};
 use super::budget::read_memory::Reservation;
 use super::claim::pending::ClaimGuard;
 use super::key::KeyParts;
+use super::metrics::Operation;
 use super::pipeline::stage_id;
 use super::read::driver::Outcome;
 use super::read::rules::Purpose;
@@ -200,7 +201,7 @@ pub async fn lookup<T>(
     let (cache, request) = (tagged(cache, tags)?, cache.request(purpose, decode));
     cache.check_count(keys.len())?;
     match (keys, cache.parse_content(content)) {
-        (_, Err(error)) => keys.iter().map(|_| cache.lookup_without_key(purpose, error.clone())).collect(),
+        (_, Err(error)) => keys.iter().map(|_| cache.read_without_key(purpose, error.clone()).map(Outcome::into_found)).collect(),
         ([key], Ok(content)) => Ok(smallvec![cache.lookup_one(key.parts_or(content.as_ref()), &request).await?]),
         (_, Ok(content)) => Box::pin(cache.lookup_list(&parts(keys, content.as_ref()), &request)).await.map(List::from),
     }
@@ -225,7 +226,7 @@ pub async fn set<K: AsKey>(
         return Ok(smallvec![cache.write(key.parts_or(content.as_ref()), value, options.expire).await?]);
     }
     let values = entries.iter().map(|(key, value)| (key.parts_or(content.as_ref()), value.clone()));
-    Box::pin(cache.write_many(values, options.expire)).await.map(List::from)
+    Box::pin(cache.timed(Operation::SetMany, cache.write_many(values, options.expire))).await.map(List::from)
 }
 
 /// Fills vacancies. A fill can be repeated after an error.

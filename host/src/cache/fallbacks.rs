@@ -1,7 +1,7 @@
 //! Counts the faults that a cache hides from its callers, and logs them from time to time.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bellwether_cbor::Doubt;
@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::store::Watch;
 use crate::telemetry::fallback::Fallback;
 use crate::telemetry::long_wait::MentionedNames;
+use crate::util::lock;
 
 /// The shortest time between two warnings of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -75,7 +76,7 @@ impl Warnings {
 impl RateLimit {
     /// Counts an event. If a warning is due, returns the number of events that it stands for.
     pub(super) fn record(&self) -> Option<u64> {
-        let (logged_at, events) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (logged_at, events) = &mut *lock(&self.0);
         *events += 1;
         if logged_at.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
             return None;
@@ -87,7 +88,7 @@ impl RateLimit {
 
 impl OncePerName {
     pub(super) fn is_first(&self, name: &str) -> bool {
-        let mut named = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut named = lock(&self.0);
         named.len() < MAX_NAMES && named.insert(name.to_owned())
     }
 }

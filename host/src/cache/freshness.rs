@@ -148,21 +148,18 @@ fn apply_jitter(expire: Millis, percent: u8, random: u64) -> Millis {
 
 /// Whether what was read at `now`, in milliseconds since 1970, can be served. `early` returns how many milliseconds before its
 /// expiry a value is due that took the given time to compute; it is not called if the value is being computed already.
-pub(super) fn freshness_at(stored: Option<&[u8]>, now: u64, early: impl FnOnce(u32) -> u64) -> Freshness {
-    let Some(stored) = stored else { return Freshness::Absent };
-    match EntryHeader::read(stored) {
-        // An entry of version 1, or one of another program.
-        None => Freshness::Fresh,
-        Some(header) => match header {
-            EntryHeader { holds: PayloadKind::Nothing, .. } => Freshness::Absent,
-            EntryHeader { holds: PayloadKind::Failure, .. } => Freshness::Failed,
-            EntryHeader { expires: None, .. } => Freshness::Fresh,
-            EntryHeader { expires: Some(expires), claim, took, .. } => {
-                let early = if claim.is_none() && took > 0 { early(took) } else { 0 };
-                let due = expires.saturating_sub(early) <= now.saturating_add(MARGIN);
-                if due { Freshness::Due { early } } else { Freshness::Fresh }
-            }
-        },
+pub(super) fn freshness_at(stored: &[u8], now: u64, early: impl FnOnce(u32) -> u64) -> Freshness {
+    // An entry without this header is of version 1, or another program's.
+    let Some(header) = EntryHeader::read(stored) else { return Freshness::Fresh };
+    match header {
+        EntryHeader { holds: PayloadKind::Nothing, .. } => Freshness::Absent,
+        EntryHeader { holds: PayloadKind::Failure, .. } => Freshness::Failed,
+        EntryHeader { expires: None, .. } => Freshness::Fresh,
+        EntryHeader { expires: Some(expires), claim, took, .. } => {
+            let early = if claim.is_none() && took > 0 { early(took) } else { 0 };
+            let due = expires.saturating_sub(early) <= now.saturating_add(MARGIN);
+            if due { Freshness::Due { early } } else { Freshness::Fresh }
+        }
     }
 }
 
@@ -175,7 +172,7 @@ pub(super) fn fresh_for(stored: &[u8], now: u64, early: impl FnOnce(u32) -> u64)
         margin = margin.saturating_add(early);
         early
     };
-    if freshness_at(Some(stored), now, record_early) != Freshness::Fresh {
+    if freshness_at(stored, now, record_early) != Freshness::Fresh {
         return None;
     }
     let expires = EntryHeader::read(stored).and_then(|header| header.expires);
@@ -216,13 +213,12 @@ mod tests {
 
     #[test]
     fn freshness_of_placeholders_failures_and_foreign_entries() {
-        assert_eq!(freshness_at(None, 0, never), Freshness::Absent);
         let placeholder = Envelope::vacant(Claim::random().unwrap()).seal(b"").unwrap();
-        assert_eq!(freshness_at(Some(&placeholder), u64::MAX, never), Freshness::Absent);
+        assert_eq!(freshness_at(&placeholder, u64::MAX, never), Freshness::Absent);
         let failure = Envelope { holds: PayloadKind::Failure, ..Envelope::default() }.seal(b"no").unwrap();
-        assert_eq!(freshness_at(Some(&failure), u64::MAX, never), Freshness::Failed);
+        assert_eq!(freshness_at(&failure, u64::MAX, never), Freshness::Failed);
         for stored in [&b""[..], b"a stranger's", &entry(None, false)] {
-            assert_eq!(freshness_at(Some(stored), u64::MAX, never), Freshness::Fresh);
+            assert_eq!(freshness_at(stored, u64::MAX, never), Freshness::Fresh);
         }
     }
 
@@ -237,13 +233,13 @@ mod tests {
         assert!(rules.early(u32::MAX, 0) > 22 * u64::from(u32::MAX));
         assert_eq!(FreshnessRules::default().early(1_000, random), 0);
         let stored = Envelope { expires: Some(10_000), took: 1_000, ..Envelope::default() }.seal(b"").unwrap();
-        let seen = |now| freshness_at(Some(&stored), now, |took| rules.early(took, random));
+        let seen = |now| freshness_at(&stored, now, |took| rules.early(took, random));
         assert_eq!(seen(8_900), Freshness::Fresh);
         assert_eq!(seen(9_100), Freshness::Due { early });
         let claim = Claim::random().ok();
         let claimed = Envelope { expires: Some(10_000), took: 1_000, claim, ..Envelope::default() }.seal(b"").unwrap();
         assert_eq!(
-            freshness_at(Some(&claimed), 9_000, |took| rules.early(took, random)),
+            freshness_at(&claimed, 9_000, |took| rules.early(took, random)),
             Freshness::Fresh,
             "it is being computed already"
         );
@@ -277,14 +273,14 @@ mod tests {
     proptest! {
         #[test]
         fn entry_is_due_from_shortly_before_its_expiry(expires in 1_u64.., now: u64, claimed: bool) {
-            let due = freshness_at(Some(&entry(Some(expires), claimed)), now, never) == Freshness::Due { early: 0 };
+            let due = freshness_at(&entry(Some(expires), claimed), now, never) == Freshness::Due { early: 0 };
             prop_assert!(due || expires > now);
             prop_assert!(!due || expires <= now.saturating_add(MARGIN));
         }
 
         #[test]
         fn entry_without_expiry_is_never_due(now: u64) {
-            prop_assert_eq!(freshness_at(Some(&entry(None, true)), now, never), Freshness::Fresh);
+            prop_assert_eq!(freshness_at(&entry(None, true), now, never), Freshness::Fresh);
         }
 
         #[test]

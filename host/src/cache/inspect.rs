@@ -215,7 +215,19 @@ impl Cache {
         if header.is_some() && has_no_value(stored) {
             return None;
         }
-        lifetime(header, ttl, self.inner.store.now())
+        let now = self.inner.store.now();
+        let kept = match ttl {
+            Ttl::Absent => return None,
+            Ttl::Persistent => None,
+            Ttl::Remaining(left) => Some(left),
+        };
+        let due = match header {
+            Some(header) if header.is_leased() => Some(Duration::ZERO),
+            Some(EntryHeader { expires: Some(expires), .. }) => Some(Duration::from_millis(expires.saturating_sub(now))),
+            _ => None,
+        };
+        let fresh = due.into_iter().chain(kept).min();
+        Some(Lifetime { fresh, kept })
     }
 
     /// Lists at most `limit` entries with a key that matches the [pattern](Glob) and any content. The list includes placeholders,
@@ -256,10 +268,6 @@ impl Cache {
                 if counted.len() < MAX_DEDUPLICATED && !counted.insert(hasher.hash_one(&key)) {
                     continue;
                 }
-                if let Some(id) = about.as_ref().filter(|about| !has_no_value(&about.head)).and_then(|about| key_id(&about.head))
-                {
-                    *stats.key_ids.entry(id).or_default() += 1;
-                }
                 match about {
                     Some(details) => self.add_to_stats(&mut stats, key, &details),
                     None => stats.entries += 1,
@@ -273,6 +281,9 @@ impl Cache {
     }
 
     fn add_to_stats(&self, stats: &mut Stats, key: String, details: &ScannedDetails) {
+        if let Some(id) = key_id(&details.head).filter(|_| !has_no_value(&details.head)) {
+            *stats.key_ids.entry(id).or_default() += 1;
+        }
         let EntryDetails { bytes, expires, form } = self.entry_details(details);
         match form {
             EntryForm::Vacant => {
@@ -327,19 +338,4 @@ impl Cache {
         };
         EntryDetails { bytes: details.bytes, expires, form }
     }
-}
-
-fn lifetime(header: Option<EntryHeader>, ttl: Ttl, now: u64) -> Option<Lifetime> {
-    let kept = match ttl {
-        Ttl::Absent => return None,
-        Ttl::Persistent => None,
-        Ttl::Remaining(left) => Some(left),
-    };
-    let due = match header {
-        Some(header) if header.is_leased() => Some(Duration::ZERO),
-        Some(EntryHeader { expires: Some(expires), .. }) => Some(Duration::from_millis(expires.saturating_sub(now))),
-        _ => None,
-    };
-    let fresh = due.into_iter().chain(kept).min();
-    Some(Lifetime { fresh, kept })
 }

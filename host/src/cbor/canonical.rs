@@ -1,6 +1,6 @@
 //! The canonical encoding of a value, which is the same for all languages and libraries.
 
-use super::write::{major, put_float, put_head, put_simple};
+use super::write::{major, put_float, put_head, put_simple, put_string};
 use super::{Counts, Head, Reader, check_and_count};
 use crate::error::CborFault;
 
@@ -37,16 +37,10 @@ impl Canonical<'_> {
         match self.reader.next()? {
             Head::Unsigned(n) => put_head(&mut self.out, major::UNSIGNED, n),
             Head::Negative(n) => put_head(&mut self.out, major::NEGATIVE, n),
-            Head::Bytes(string) => self.string(major::BYTES, string),
-            Head::Text(string) => self.string(major::TEXT, string.as_bytes()),
-            Head::BytesChunks => {
-                let whole = self.reader.all_bytes()?;
-                self.string(major::BYTES, &whole);
-            }
-            Head::TextChunks => {
-                let whole = self.reader.all_text()?;
-                self.string(major::TEXT, whole.as_bytes());
-            }
+            Head::Bytes(string) => put_string(&mut self.out, major::BYTES, string),
+            Head::Text(string) => put_string(&mut self.out, major::TEXT, string.as_bytes()),
+            Head::BytesChunks => put_string(&mut self.out, major::BYTES, &self.reader.all_bytes()?),
+            Head::TextChunks => put_string(&mut self.out, major::TEXT, self.reader.all_text()?.as_bytes()),
             Head::Array(given) => {
                 let items = self.counts.length(given);
                 put_head(&mut self.out, major::ARRAY, items);
@@ -75,11 +69,6 @@ impl Canonical<'_> {
             self.reader.next()?;
         }
         Ok(())
-    }
-
-    fn string(&mut self, major: u8, string: &[u8]) {
-        put_head(&mut self.out, major, string.len() as u64);
-        self.out.extend_from_slice(string);
     }
 
     fn pairs(&mut self, count: u64) -> Result<(), CborFault> {
@@ -134,7 +123,7 @@ impl Canonical<'_> {
             put_head(&mut self.out, integer, value);
         } else {
             put_head(&mut self.out, major::TAG, tag);
-            self.string(major::BYTES, digits);
+            put_string(&mut self.out, major::BYTES, digits);
         }
         Ok(())
     }

@@ -8,13 +8,13 @@ use crate::error::CborFault;
 /// # Errors
 /// The problem, and its position.
 pub fn check(bytes: &[u8]) -> Result<(), CborFault> {
-    walk(bytes, &mut Ignored)
+    walk(bytes, None)
 }
 
 /// Performs the same check, and counts the contents of arrays and maps of indefinite length.
 pub(crate) fn check_and_count(bytes: &[u8]) -> Result<Counts, CborFault> {
     let mut counts = Counting::default();
-    walk(bytes, &mut counts)?;
+    walk(bytes, Some(&mut counts))?;
     Ok(Counts(counts.done.into_iter()))
 }
 
@@ -30,25 +30,13 @@ impl Counts {
 }
 
 /// Receives the starts and ends of arrays and maps of indefinite length.
-trait Lengths {
-    fn begin(&mut self);
-    fn end(&mut self, count: u64);
-}
-
-struct Ignored;
-
-impl Lengths for Ignored {
-    fn begin(&mut self) {}
-    fn end(&mut self, _: u64) {}
-}
-
 #[derive(Default)]
 struct Counting {
     done: Vec<u64>,
     open: Vec<usize>,
 }
 
-impl Lengths for Counting {
+impl Counting {
     fn begin(&mut self) {
         self.open.push(self.done.len());
         self.done.push(0);
@@ -66,7 +54,7 @@ const OPEN: u64 = 1 << 63;
 /// Marks such a container with alternating keys and values.
 const PAIRS: u64 = 1 << 62;
 
-fn walk(bytes: &[u8], lengths: &mut impl Lengths) -> Result<(), CborFault> {
+fn walk(bytes: &[u8], mut lengths: Option<&mut Counting>) -> Result<(), CborFault> {
     if bytes.is_empty() {
         return Err(CborFault::Empty);
     }
@@ -79,13 +67,11 @@ fn walk(bytes: &[u8], lengths: &mut impl Lengths) -> Result<(), CborFault> {
         let begun = match reader.next()? {
             Head::Array(Some(items)) => within(&reader, items)?,
             Head::Map(Some(pairs)) => within(&reader, pairs.saturating_mul(2))?,
-            Head::Array(None) => {
-                lengths.begin();
-                OPEN
-            }
-            Head::Map(None) => {
-                lengths.begin();
-                OPEN | PAIRS
+            head @ (Head::Array(None) | Head::Map(None)) => {
+                if let Some(lengths) = &mut lengths {
+                    lengths.begin();
+                }
+                if matches!(head, Head::Map(_)) { OPEN | PAIRS } else { OPEN }
             }
             Head::Tag(_) => 1,
             Head::BytesChunks => {
@@ -102,7 +88,9 @@ fn walk(bytes: &[u8], lengths: &mut impl Lengths) -> Result<(), CborFault> {
                 if current & OPEN == 0 || (pairs && items % 2 == 1) {
                     return Err(CborFault::Malformed { at });
                 }
-                lengths.end(if pairs { items / 2 } else { items });
+                if let Some(lengths) = &mut lengths {
+                    lengths.end(if pairs { items / 2 } else { items });
+                }
                 depth -= 1;
                 current = outer.get(depth).copied().unwrap_or(1);
                 0

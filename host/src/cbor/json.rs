@@ -1,12 +1,11 @@
 //! Converts between CBOR and JSON, item by item, without building the value in memory.
 
 use std::fmt;
-use std::io::Write as _;
 
 use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
 use thiserror::Error as ThisError;
 
-use super::write::{fill_head, major, put_float, put_head, put_simple, reserve_head};
+use super::write::{fill_head, major, put_float, put_head, put_integer, put_simple, put_string, reserve_head};
 use super::{Head, Reader};
 use crate::error::CborFault;
 
@@ -83,15 +82,15 @@ impl<'a> Writer<'a> {
     fn item(&mut self, at: usize, head: Head<'a>, depth: usize) -> Result<(), JsonFault> {
         let not = |what| Err(JsonFault::NotJson { what, at });
         match head {
-            Head::Unsigned(n) => self.display(n),
+            Head::Unsigned(n) => self.serialize(&n),
             Head::Negative(n) => match i64::try_from(n) {
-                Ok(n) => self.display(-1 - n),
+                Ok(n) => self.serialize(&(-1 - n)),
                 Err(_) => return not(bellwether_cbor::BELOW_I64),
             },
-            Head::Text(text) => self.text(text),
+            Head::Text(text) => self.serialize(text),
             Head::TextChunks => {
                 let text = self.reader.all_text()?;
-                self.text(&text);
+                self.serialize(&text);
             }
             Head::Array(_) | Head::Map(_) if depth == 0 => return not("item nested over 127 deep"),
             Head::Array(length) => self.all(length, *b"[]", |writer, at, head| writer.item(at, head, depth - 1))?,
@@ -146,17 +145,8 @@ impl<'a> Writer<'a> {
         self.item(at, value, depth)
     }
 
-    fn text(&mut self, text: &str) {
-        self.serialize(text);
-    }
-
-    fn display(&mut self, number: impl fmt::Display) {
-        // Writing to a vector cannot fail.
-        let _ = write!(self.out, "{number}");
-    }
-
     fn serialize<T: serde::Serialize + ?Sized>(&mut self, value: &T) {
-        // Serializing text and finite numbers cannot fail either.
+        // Writing texts and finite numbers to a vector cannot fail.
         let _ = serde_json::to_writer(&mut self.out, value);
     }
 }
@@ -204,9 +194,7 @@ impl<'de> Visitor<'de> for &mut JsonAsCbor {
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<(), E> {
-        let major = if value < 0 { major::NEGATIVE } else { major::UNSIGNED };
-        // The argument of a negative integer is -1 - n, which is its complement.
-        put_head(&mut self.bytes, major, if value < 0 { !value } else { value }.unsigned_abs());
+        put_integer(&mut self.bytes, value);
         Ok(())
     }
 
@@ -216,8 +204,7 @@ impl<'de> Visitor<'de> for &mut JsonAsCbor {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        put_head(&mut self.bytes, major::TEXT, text.len() as u64);
-        self.bytes.extend_from_slice(text.as_bytes());
+        put_string(&mut self.bytes, major::TEXT, text.as_bytes());
         Ok(())
     }
 

@@ -25,7 +25,7 @@ pub use typed::{from_slice, to_vec, unwrap_bytes, wrap_bytes};
 pub(crate) use check::{Counts, check_and_count};
 pub(crate) use read::{Float, Head, Reader};
 pub(crate) use values::ValueFormat;
-pub(crate) use write::{major, put_head, put_simple};
+pub(crate) use write::{major, put_head, put_integer, put_simple, put_string};
 
 /// The deepest nesting of arrays, maps and tags. A container without another one inside has depth 1.
 pub const MAX_DEPTH: usize = 128;

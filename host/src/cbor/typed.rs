@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Head, Reader, ValueFormat, major, put_head};
+use super::{Head, Reader, ValueFormat, major, put_string};
 use crate::error::Invalid;
 
 /// Serializes a value as CBOR, with every type in its compact form. The digests of content are made of these bytes, so they never change.
@@ -29,8 +29,7 @@ pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Invalid> {
 #[must_use]
 pub fn wrap_bytes(bytes: &[u8]) -> Vec<u8> {
     let mut item = Vec::with_capacity(bytes.len() + 9);
-    put_head(&mut item, major::BYTES, bytes.len() as u64);
-    item.extend_from_slice(bytes);
+    put_string(&mut item, major::BYTES, bytes);
     item
 }
 

@@ -17,6 +17,19 @@ pub(crate) fn put_head(out: &mut Vec<u8>, major: u8, argument: u64) {
     out.extend_from_slice(head.get(..size).unwrap_or(&head));
 }
 
+/// Writes a byte string or a text.
+pub(crate) fn put_string(out: &mut Vec<u8>, major: u8, string: &[u8]) {
+    put_head(out, major, string.len() as u64);
+    out.extend_from_slice(string);
+}
+
+/// Writes an integer of either sign.
+pub(crate) fn put_integer(out: &mut Vec<u8>, value: i64) {
+    // The argument of a negative integer is -1 - n, which is its complement.
+    let (major, argument) = if value < 0 { (major::NEGATIVE, !value) } else { (major::UNSIGNED, value) };
+    put_head(out, major, argument.unsigned_abs());
+}
+
 /// Writes the head of an array or map into the byte that [`reserve_head`] has reserved.
 pub(crate) fn fill_head(out: &mut Vec<u8>, reserved: usize, major: u8, argument: u64) {
     let (head, size) = head(major, argument);

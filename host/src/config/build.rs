@@ -48,36 +48,23 @@ impl From<Error> for Refused {
 
 /// `resolve` makes paths of the file relative to the working directory.
 pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
-    let file::File {
-        _version,
-        store,
-        lock_store,
-        lock,
-        cache,
-        caches,
-        stages,
-        guest,
-        guests,
-        http,
-        code,
-        registries: tables,
-        metrics,
-    } = file;
-    let mut registries = registries(tables, code.transfer_time, resolve)?;
+    let file::File { store, cache, code, .. } = file;
+    let mut registries = registries(file.registries, code.transfer_time, resolve)?;
     let mut runtime = Runtime::builder()
-        .quorum(quorum(&lock))
+        .quorum(quorum(&file.lock))
         .near_limits(near_limits(&cache))
         .caches_in_metrics(&cache.in_metrics)
-        .tenants_in_metrics(metrics.tenants)
+        .tenants_in_metrics(file.metrics.tenants)
         .compile_limits(compile_limits(&code)?)
         .interpreter_pool(code.interpreter_pool.map_or(INTERPRETER_POOL, |size| size.0))
         .trap_unknown_imports(code.trap_unknown_imports)
         .code_cache(code_cache(code, resolve)?);
     runtime.configured_caches =
         with_encryption(settings_of_all(&cache)?, cache.encryption.as_ref(), resolve).map_err(|why| why.within("cache"))?;
-    let guest_policy = default_policy(&guest, resolve)?;
+    let guest_policy = default_policy(&file.guest, resolve)?;
     let configured = ConfiguredStore::of(&store, resolve).map_err(|why| why.within("store"))?;
-    let lock_store = lock_store.map(|store| ConfiguredStore::of_locks(&store, resolve).map_err(|why| why.within("lock_store")));
+    let lock_store =
+        file.lock_store.map(|store| ConfiguredStore::of_locks(&store, resolve).map_err(|why| why.within("lock_store")));
     let lock_store = lock_store.transpose()?.map(Box::new);
     if let Some(prefix) = store.prefix {
         Prefix::new(&prefix)?;
@@ -86,13 +73,13 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     if let Some(holder) = store.holder {
         runtime = runtime.holder(Holder::new(&holder)?);
     }
-    for (name, own) in &caches {
+    for (name, own) in &file.caches {
         let settings = settings_of_one(own, &cache)
             .and_then(|settings| with_encryption(settings, own.encryption.as_ref(), resolve))
             .map_err(|why| why.within(format!("caches.{name}")))?;
         runtime = runtime.cache_settings(name, settings);
     }
-    for stage in stages {
+    for stage in file.stages {
         let mut options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared);
         options.stated.deadline = stage.deadline.is_some();
         options.stated.memory = stage.memory.is_some();
@@ -101,18 +88,18 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         if let Some(format) = stage.format {
             options = options.format(format);
         }
-        let file = locate(&stage.file, &mut registries, resolve).map_err(|why| why.within("stage"))?;
-        let source = ComponentSource::from(file).pin(pin("stage.sha256", stage.sha256.as_deref())?);
+        let path = locate(&stage.file, &mut registries, resolve).map_err(|why| why.within("stage"))?;
+        let source = ComponentSource::from(path).pin(pin("stage.sha256", stage.sha256.as_deref())?);
         runtime = runtime.stage_with(stage.name, source, options);
     }
-    let guests = guests.into_iter().map(|(name, guest)| {
+    let guests = file.guests.into_iter().map(|(name, guest)| {
         let configured =
             configured_guest(&name, &guest, &mut registries, resolve).map_err(|why| why.within(format!("guests.{name}")))?;
         Ok((name, configured))
     });
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     mark_shared_prefixes(guests.values_mut());
-    let http = http_config(http, &guests, resolve)?;
+    let http = http_config(file.http, &guests, resolve)?;
     Ok(Config { runtime: runtime.registries(registries), store: configured, lock_store, guest_policy, guests, http, fixed })
 }
 
@@ -121,36 +108,24 @@ fn http_config(
     guests: &BTreeMap<String, ConfiguredGuest>,
     resolve: &dyn Fn(&Path) -> PathBuf,
 ) -> Result<HttpConfig, Refused> {
-    let file::Http {
-        listen,
-        allow_anonymous,
-        timeout,
-        max_body,
-        concurrency,
-        idle_timeout,
-        shutdown_delay,
-        trusted_proxies,
-        caches,
-        routes,
-    } = http;
     let address = |text: String| text.to_socket_addrs().ok().and_then(|mut found| found.next());
-    let unix_socket = listen.as_deref().and_then(|text| text.strip_prefix("unix:")).filter(|path| !path.is_empty());
+    let unix_socket = http.listen.as_deref().and_then(|text| text.strip_prefix("unix:")).filter(|path| !path.is_empty());
     let unix_socket = unix_socket.map(|path| resolve(Path::new(path)));
-    let listen = listen.filter(|_| unix_socket.is_none());
+    let listen = http.listen.filter(|_| unix_socket.is_none());
     let listen = listen.map(|text| address(text).ok_or(Refused::Field("http.listen", "is no address: write \"127.0.0.1:8080\"")));
-    if timeout.is_some_and(|time| time.0.is_zero()) {
+    if http.timeout.is_some_and(|time| time.0.is_zero()) {
         return Err(Refused::Field("http.timeout", "is 0, so no handler could respond: give at least \"1ms\""));
     }
-    if concurrency == Some(0) {
+    if http.concurrency == Some(0) {
         return Err(Refused::Field("http.concurrency", "is 0, so no request could be answered: give at least 1"));
     }
-    if idle_timeout.is_some_and(|time| time.0.is_zero()) {
+    if http.idle_timeout.is_some_and(|time| time.0.is_zero()) {
         return Err(Refused::Field("http.idle_timeout", "is 0, so no client could be served: give a time such as \"60s\""));
     }
-    let trusted_proxies = trusted_proxies.iter().map(|text| text.parse()).collect::<Result<Vec<TrustedProxy>, _>>();
+    let trusted_proxies = http.trusted_proxies.iter().map(|text| text.parse()).collect::<Result<Vec<TrustedProxy>, _>>();
     let trusted_proxies = trusted_proxies.map_err(|why| Refused::from(why).within("http.trusted_proxies"))?;
     let mut known: Vec<HttpRoute> = Vec::new();
-    for file::Route { host, path, guest, plugin, cache } in routes {
+    for file::Route { host, path, guest, plugin, cache } in http.routes {
         let within = |why: Refused| why.within("http.route");
         if !guests.contains_key(&guest) {
             let similar = most_similar(&guest, guests.keys().map(String::as_str));
@@ -184,14 +159,14 @@ fn http_config(
     Ok(HttpConfig {
         listen: listen.transpose()?,
         unix_socket,
-        allow_anonymous,
-        timeout: timeout.map(|time| time.0),
-        max_body: max_body.map(|size| size.0),
-        concurrency,
-        idle_timeout: idle_timeout.map(|time| time.0),
-        shutdown_delay: shutdown_delay.map(|time| time.0),
+        allow_anonymous: http.allow_anonymous,
+        timeout: http.timeout.map(|time| time.0),
+        max_body: http.max_body.map(|size| size.0),
+        concurrency: http.concurrency,
+        idle_timeout: http.idle_timeout.map(|time| time.0),
+        shutdown_delay: http.shutdown_delay.map(|time| time.0),
         trusted_proxies,
-        caches: caches.into_iter().map(|(name, cache)| (name, http_cache(cache))).collect(),
+        caches: http.caches.into_iter().map(|(name, cache)| (name, http_cache(cache))).collect(),
         routes: known,
     })
 }

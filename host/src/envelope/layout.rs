@@ -2,12 +2,10 @@
 
 use std::ops::Range;
 
-use bytes::{Buf as _, BufMut as _, Bytes, TryGetError};
+use bytes::{Buf as _, BufMut as _, Bytes};
 
 use super::cipher::{AUTHENTICATOR, Cipher, NONCE};
-use super::{
-    CLAIMABLE_HEADER, Claim, ENCRYPTED, Envelope, HEADER, MAGIC, PayloadKind, StageId, TAGGED, WITH_DIGESTS, digests, tags,
-};
+use super::{CLAIMABLE_HEADER, Claim, ENCRYPTED, Envelope, HEADER, MAGIC, PayloadKind, StageId, TAGGED, digests, tags};
 
 /// An entry before its length and checksum are checked.
 pub(super) struct Opened<'a> {
@@ -33,39 +31,18 @@ pub(super) const KEY_ID_AT: usize = 52;
 pub(super) const DIGESTS_SIZE_AT: usize = 60;
 pub(super) const ENCRYPTED_HEADER: usize = 61;
 
-/// Writes an entry without tags. `None` for a payload whose length does not fit the field.
-pub(super) fn seal(envelope: &Envelope, payload: &[u8]) -> Option<Bytes> {
-    let length = u32::try_from(payload.len()).ok()?;
-    if envelope.version() == 1 {
-        let mut sealed = Vec::with_capacity(HEADER + payload.len());
-        put_beginning(&mut sealed, envelope, 1);
-        sealed.put_u32_le(length);
-        return Some(finished(sealed, &CHECKED_1, &[payload]));
+/// Writes an entry of a version up to 4. `section` is the output of [`tags::section`], and it and `digests` are empty in versions
+/// without them. `None` for a payload whose length does not fit the field.
+pub(super) fn seal(envelope: &Envelope, version: u8, section: &[u8], digests: &[u8], payload: &[u8]) -> Option<Bytes> {
+    let (header, checked) = if version == 1 { (HEADER, &CHECKED_1) } else { (CLAIMABLE_HEADER, &CHECKED_2) };
+    let (length, rest) = (u32::try_from(payload.len()).ok()?, [section, digests, payload]);
+    let mut sealed = Vec::with_capacity(header + section.len() + digests.len() + payload.len());
+    put_header(&mut sealed, envelope, version, length);
+    sealed.put_u32_le(checksum(&sealed, checked, &rest));
+    for part in rest {
+        sealed.put_slice(part);
     }
-    let mut sealed = Vec::with_capacity(CLAIMABLE_HEADER + payload.len());
-    put_claimable(&mut sealed, envelope, 2, length);
-    Some(finished(sealed, &CHECKED_2, &[payload]))
-}
-
-/// Writes an entry with tags. `section` is the output of [`tags::section`].
-pub(super) fn seal_tagged(envelope: &Envelope, section: &[u8], payload: &[u8]) -> Option<Bytes> {
-    let length = u32::try_from(payload.len()).ok()?;
-    let mut sealed = Vec::with_capacity(CLAIMABLE_HEADER + section.len() + payload.len());
-    put_claimable(&mut sealed, envelope, TAGGED, length);
-    Some(finished(sealed, &CHECKED_2, &[section, payload]))
-}
-
-/// Writes an entry with digests. `section` is the output of [`tags::section`].
-pub(super) fn seal_with_digests(
-    envelope: &Envelope,
-    section: &[u8],
-    digests: &[u8; digests::SIZE],
-    payload: &[u8],
-) -> Option<Bytes> {
-    let length = u32::try_from(payload.len()).ok()?;
-    let mut sealed = Vec::with_capacity(CLAIMABLE_HEADER + section.len() + digests.len() + payload.len());
-    put_claimable(&mut sealed, envelope, WITH_DIGESTS, length);
-    Some(finished(sealed, &CHECKED_2, &[section, digests, payload]))
+    Some(sealed.into())
 }
 
 /// Writes an encrypted entry for a key of the store. `section` is the output of [`tags::section`].
@@ -79,7 +56,7 @@ pub(super) fn seal_encrypted(
 ) -> Option<Bytes> {
     let ((size_of_tags, tags), length) = (section.split_first_chunk::<2>()?, NONCE + plain.len() + AUTHENTICATOR);
     let mut sealed = Vec::with_capacity(ENCRYPTED_HEADER + tags.len() + digests.len() + length);
-    put_claimable(&mut sealed, envelope, ENCRYPTED, u32::try_from(length).ok()?);
+    put_header(&mut sealed, envelope, ENCRYPTED, u32::try_from(length).ok()?);
     let checksum_at = sealed.len();
     for part in [&[0; 4][..], size_of_tags, &cipher.id.0, &[u8::try_from(digests.len()).ok()?], tags, digests] {
         sealed.put_slice(part);
@@ -100,8 +77,8 @@ pub(super) fn associated_data(key: &str, head: &[u8]) -> Option<Vec<u8>> {
     Some([&(key.len() as u64).to_le_bytes(), key.as_bytes(), first?, second?, head.get(CLAIMABLE_HEADER..)?].concat())
 }
 
-/// Writes the fields with which all versions begin.
-fn put_beginning(sealed: &mut Vec<u8>, envelope: &Envelope, version: u8) {
+/// Writes the header up to the checksum.
+fn put_header(sealed: &mut Vec<u8>, envelope: &Envelope, version: u8, length: u32) {
     sealed.put_slice(&MAGIC);
     sealed.put_u8(version);
     sealed.put_u8(flags(envelope));
@@ -109,29 +86,19 @@ fn put_beginning(sealed: &mut Vec<u8>, envelope: &Envelope, version: u8) {
     sealed.put_u32_le(envelope.compressor.0);
     sealed.put_u64_le(envelope.created);
     sealed.put_u64_le(envelope.expires.unwrap_or(0));
-}
-
-/// Writes the header of version 2, with which later versions begin too, up to the checksum.
-fn put_claimable(sealed: &mut Vec<u8>, envelope: &Envelope, version: u8, length: u32) {
-    put_beginning(sealed, envelope, version);
-    sealed.put_u64_le(envelope.claim.map_or(0, Claim::number));
-    sealed.put_u32_le(envelope.took);
-    sealed.put_u32_le(length);
-}
-
-/// Adds the checksum and the remaining parts to a header.
-fn finished(mut sealed: Vec<u8>, checked: &[Range<usize>], rest: &[&[u8]]) -> Bytes {
-    sealed.put_u32_le(checksum(&sealed, checked, rest));
-    for part in rest {
-        sealed.put_slice(part);
+    if version > 1 {
+        sealed.put_u64_le(envelope.claim.map_or(0, Claim::number));
+        sealed.put_u32_le(envelope.took);
     }
-    sealed.into()
+    sealed.put_u32_le(length);
 }
 
 /// Reads an entry of any version. `None` if it is shorter than what comes before the payload.
 pub(super) fn open(version: u8, stored: &[u8]) -> Option<Opened<'_>> {
-    let mut rest = stored;
-    let beginning = Beginning::read(&mut rest).ok()?;
+    let mut rest = stored.get(MAGIC.len() + 1..)?;
+    let flags = rest.try_get_u8().ok()?;
+    let (serializer, compressor) = (rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
+    let (created, expires) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
     let (checked, claim, took) = match version {
         1 => (&CHECKED_1, 0, 0),
         _ => (&CHECKED_2, rest.try_get_u64_le().ok()?, rest.try_get_u32_le().ok()?),
@@ -142,42 +109,20 @@ pub(super) fn open(version: u8, stored: &[u8]) -> Option<Opened<'_>> {
         _ => rest,
     };
     let holds = match version {
-        1 => (beginning.flags & !COMPRESSED == 0).then_some(PayloadKind::Value),
-        _ => holds(beginning.flags),
+        1 => (flags & !COMPRESSED == 0).then_some(PayloadKind::Value),
+        _ => holds(flags),
     };
     let envelope = holds.map(|holds| Envelope {
         holds,
-        compressed: beginning.flags & COMPRESSED != 0,
-        serializer: StageId(beginning.serializer),
-        compressor: StageId(beginning.compressor),
-        created: beginning.created,
-        expires: (beginning.expires != 0).then_some(beginning.expires),
+        compressed: flags & COMPRESSED != 0,
+        serializer: StageId(serializer),
+        compressor: StageId(compressor),
+        created,
+        expires: (expires != 0).then_some(expires),
         claim: Claim::of_number(claim),
         took,
     });
-    Some(Opened { envelope, flags: beginning.flags, length, payload, whole: checksum(stored, checked, &[rest]) == expected })
-}
-
-/// The fields with which all versions begin, after magic and version.
-struct Beginning {
-    flags: u8,
-    serializer: u32,
-    compressor: u32,
-    created: u64,
-    expires: u64,
-}
-
-impl Beginning {
-    fn read(stored: &mut &[u8]) -> Result<Self, TryGetError> {
-        stored.try_copy_to_slice(&mut [0; MAGIC.len() + 1])?;
-        Ok(Self {
-            flags: stored.try_get_u8()?,
-            serializer: stored.try_get_u32_le()?,
-            compressor: stored.try_get_u32_le()?,
-            created: stored.try_get_u64_le()?,
-            expires: stored.try_get_u64_le()?,
-        })
-    }
+    Some(Opened { envelope, flags, length, payload, whole: checksum(stored, checked, &[rest]) == expected })
 }
 
 /// The meaning of the payload of an entry of version 2 or later, by its flags; `None` for unknown flags.

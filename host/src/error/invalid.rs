@@ -245,9 +245,6 @@ pub enum Invalid {
     /// A guest gave one vacancy several values in one call.
     #[error("a vacancy is in the list twice: give each vacancy one value")]
     VacancyTwice,
-    /// A guest waits for the answers of one queue of gets in two calls.
-    #[error("another call waits for the answers of this queue: wait in one call at a time")]
-    QueueHasWaiter,
     /// An increment of an entry that is not a number, or beyond the largest one.
     #[error(
         "the entry {key:?} and its increment are no whole numbers of 64 bits: delete the entry, or use another key for the counter"

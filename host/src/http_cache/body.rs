@@ -32,8 +32,8 @@ enum Piece<B> {
     Frame(Frame<Bytes>),
     /// The body is not stored after all: the client reads the rest itself.
     Rest(Pin<Box<B>>),
-    Failed(BoxError),
-    End,
+    /// The end of the handler's body, or its error.
+    End(Option<BoxError>),
 }
 
 /// How the reading of a body ended.
@@ -99,7 +99,7 @@ where
             None => break,
             Some(Ok(frame)) => frame.map_data(|mut data| data.copy_to_bytes(data.remaining())),
             Some(Err(why)) => {
-                send(Piece::Failed(why.into()));
+                send(Piece::End(Some(why.into())));
                 return Collected::CutOff;
             }
         };
@@ -115,7 +115,7 @@ where
             }
         }
     }
-    send(Piece::End);
+    send(Piece::End(None));
     match announced {
         _ if has_trailers => Collected::Unsuitable,
         Some(announced) if announced != size as u64 => Collected::CutOff,
@@ -148,13 +148,9 @@ where
                         return Poll::Ready(Some(Ok(frame)));
                     }
                     Some(Piece::Rest(rest)) => rest,
-                    Some(Piece::Failed(why)) => {
+                    Some(Piece::End(error)) => {
                         self.source = Source::Stored(None);
-                        return Poll::Ready(Some(Err(why)));
-                    }
-                    Some(Piece::End) => {
-                        self.source = Source::Stored(None);
-                        return Poll::Ready(None);
+                        return Poll::Ready(error.map(Err));
                     }
                     // The task has panicked with the handler's body, or its runtime has ended. The client must not take that for the end.
                     None => {

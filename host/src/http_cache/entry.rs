@@ -13,7 +13,7 @@ use http::header::{HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 
 use super::freshness::StoredHead;
-use crate::cbor::{Head, Reader, major, put_head};
+use crate::cbor::{Head, Reader, major, put_head, put_string};
 
 /// The version of the format that is written.
 const VERSION: u64 = 1;
@@ -95,8 +95,8 @@ pub(super) fn write_response(head: &StoredHead, body: &[Bytes]) -> Bytes {
     }
     put_head(&mut out, major::ARRAY, 2 * head.headers.len() as u64);
     for (name, value) in &head.headers {
-        put_string(&mut out, name.as_str().as_bytes());
-        put_string(&mut out, value.as_bytes());
+        put_string(&mut out, major::BYTES, name.as_str().as_bytes());
+        put_string(&mut out, major::BYTES, value.as_bytes());
     }
     put_head(&mut out, major::BYTES, size as u64);
     for part in body {
@@ -108,10 +108,10 @@ pub(super) fn write_response(head: &StoredHead, body: &[Bytes]) -> Bytes {
 pub(super) fn write_varies(random: &[u8], names: &[HeaderName]) -> Bytes {
     let mut out = Vec::new();
     begin(&mut out, 4, VARIES);
-    put_string(&mut out, random);
+    put_string(&mut out, major::BYTES, random);
     put_head(&mut out, major::ARRAY, names.len() as u64);
     for name in names {
-        put_string(&mut out, name.as_str().as_bytes());
+        put_string(&mut out, major::BYTES, name.as_str().as_bytes());
     }
     out.into()
 }
@@ -126,11 +126,6 @@ fn begin(out: &mut Vec<u8>, items: u64, kind: u64) {
     put_head(out, major::ARRAY, items);
     put_head(out, major::UNSIGNED, VERSION);
     put_head(out, major::UNSIGNED, kind);
-}
-
-fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_head(out, major::BYTES, bytes.len() as u64);
-    out.extend_from_slice(bytes);
 }
 
 /// The items of an entry, one by one.

@@ -8,23 +8,19 @@ const FALLBACKS: &str = "bellwether_fallbacks_total";
 
 /// A slower or weaker way to a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only a store on Redis has connections"))]
 pub(crate) enum Fallback {
     /// A connection was opened in place of an earlier one.
-    #[cfg(feature = "redis")]
     Reconnect,
     /// A subscription was lost while somebody waited on it.
-    #[cfg(feature = "redis")]
     Resubscribe,
     /// A renewal used the shared connection, because the separate ones did not work.
     SharedRenewal,
     /// Requests for locks stayed on the shared connection, because theirs could not be opened.
-    #[cfg(feature = "redis")]
     SharedLockRequest,
     /// A connection logged in with earlier credentials, because their source was slow or failed.
-    #[cfg(feature = "redis")]
     LastCredentials,
     /// An operation on a lock went key by key, because its slot was half moved.
-    #[cfg(feature = "redis")]
     MovingSlot,
     /// A waiter got a lock by polling, and no notification came.
     LockPoll,
@@ -46,16 +42,11 @@ impl Fallback {
     /// Records one use.
     pub(crate) fn count(self) {
         let kind = match self {
-            #[cfg(feature = "redis")]
             Self::Reconnect => "reconnect",
-            #[cfg(feature = "redis")]
             Self::Resubscribe => "resubscribe",
             Self::SharedRenewal => "shared_renewal",
-            #[cfg(feature = "redis")]
             Self::SharedLockRequest => "shared_lock_request",
-            #[cfg(feature = "redis")]
             Self::LastCredentials => "last_credentials",
-            #[cfg(feature = "redis")]
             Self::MovingSlot => "moving_slot",
             Self::LockPoll => "lock_poll",
             Self::CachePoll => "cache_poll",

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::clock::after;
 use crate::telemetry::recorders::RaisedGauge;
+use crate::util::lock;
 
 /// A wait is long from this time on.
 const LONG: Duration = Duration::from_secs(10);
@@ -82,7 +83,7 @@ struct Period {
 impl MentionedNames {
     /// Whether the log is to mention a wait for this name now.
     pub(crate) fn admit(&self, tenant: Option<&str>, name: &str, now: Instant) -> bool {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = lock(&self.0);
         period.take_if(|period| now.saturating_duration_since(period.began) >= PERIOD);
         let period = period.get_or_insert_with(|| Period { began: now, by_tenant: HashMap::default() });
         let names = period.by_tenant.entry(tenant.unwrap_or_default().to_owned()).or_default();

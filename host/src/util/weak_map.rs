@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
+
+use crate::util::lock;
 
 /// Lets the callers that work on the same key at the same time meet. A value leaves by being dropped.
 #[derive(Debug)]
@@ -11,7 +13,7 @@ pub(crate) struct WeakMap<K, T>(Mutex<HashMap<K, Weak<T>>>);
 impl<K: Eq + Hash, T: Default> WeakMap<K, T> {
     /// The value that others hold for this key, or else a new one.
     pub(crate) fn join(&self, key: K) -> Arc<T> {
-        let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut values = lock(&self.0);
         if let Some(value) = values.get(&key).and_then(Weak::upgrade) {
             return value;
         }

@@ -1,6 +1,8 @@
 //! A set that does not keep its members alive.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
+
+use crate::util::lock;
 
 /// Members leave by being dropped. Their places are freed before the set grows.
 #[derive(Debug)]
@@ -8,7 +10,7 @@ pub(crate) struct WeakSet<T: ?Sized>(Mutex<Vec<Weak<T>>>);
 
 impl<T: ?Sized> WeakSet<T> {
     pub(crate) fn insert(&self, member: Weak<T>) {
-        let mut members = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = lock(&self.0);
         if members.len() == members.capacity() {
             members.retain(|member| member.strong_count() > 0);
             // With room for as many again, the search takes constant time for each insertion.
@@ -21,7 +23,7 @@ impl<T: ?Sized> WeakSet<T> {
 
     /// The living members, the oldest first.
     pub(crate) fn members(&self) -> Vec<Arc<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+        lock(&self.0).iter().filter_map(Weak::upgrade).collect()
     }
 }
 

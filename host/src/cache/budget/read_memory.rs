@@ -7,7 +7,7 @@
 //! A read that waits has no reservation, because two reads that keep one while they wait for more could wait for each other.
 //! Instead it drops what it has read so far, and reads it again.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use crate::envelope::{EntryOrigin, StageId};
 use crate::error::{Limit, StageKind};
 use crate::stage::builtin::Lz4Stage;
 use crate::stage::largest_payload;
+use crate::util::lock;
 
 /// The memory that all reads of one guest, or of one tenant, can use together.
 #[derive(Debug)]
@@ -49,7 +50,7 @@ impl TenantReadMemory {
     /// reads could wait for more than there is.
     pub(in crate::cache) fn current(&self) -> Option<Arc<ReadMemory>> {
         let quota = self.account.quotas().memory?;
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.current);
         current.take_if(|(made_for, _)| *made_for != quota);
         Some(Arc::clone(&current.get_or_insert_with(|| (quota, ReadMemory::new(quota))).1))
     }

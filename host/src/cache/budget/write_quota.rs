@@ -1,7 +1,7 @@
 //! How much a guest writes to the store.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -10,6 +10,7 @@ use crate::account::ReservedWrite;
 use crate::cache::{Cache, Caches};
 use crate::error::{Error, Limit};
 use crate::store::Entry;
+use crate::util::lock;
 
 /// The bytes that one guest may write within a day.
 #[derive(Debug)]
@@ -34,8 +35,7 @@ impl WriteQuota {
 
     /// Counts bytes, unless they are too many. Fewer can then still be written.
     fn add(&self, bytes: usize) -> Result<(), Limit> {
-        // Nothing that holds the lock can panic.
-        let mut today = self.today.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut today = lock(&self.today);
         if today.began.elapsed() >= DAY {
             *today = Written { bytes: 0, began: Instant::now() };
         }
@@ -48,7 +48,7 @@ impl WriteQuota {
     }
 
     fn refund(&self, bytes: usize) {
-        let mut today = self.today.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut today = lock(&self.today);
         today.bytes = today.bytes.saturating_sub(bytes as u64);
     }
 }
@@ -79,7 +79,7 @@ impl Caches {
     /// Begins to count again, for a new run. This includes the caches that are open.
     pub(crate) fn reset_write_quota(&self) {
         if let Some(quota) = &self.write_quota {
-            *quota.today.lock().unwrap_or_else(PoisonError::into_inner) = Written { bytes: 0, began: Instant::now() };
+            *lock(&quota.today) = Written { bytes: 0, began: Instant::now() };
         }
     }
 }

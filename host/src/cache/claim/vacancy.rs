@@ -64,19 +64,11 @@ impl Vacancy {
         lease.begin(&cache, now);
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
-        let preconditions = TagPreconditions { began: Some(now), known };
         let place = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key), lease.claim, call);
-        Self {
-            cache,
-            lease: Some(lease),
-            preconditions,
-            place,
-            is_retry: false,
-            is_stand_in: false,
-            waited: Duration::ZERO,
-            has_older_data: false.into(),
-            steps_back: OnceLock::new(),
-        }
+        let mut vacancy = Self::without_claim(cache, place, false);
+        vacancy.preconditions = TagPreconditions { began: Some(now), known };
+        vacancy.lease = Some(lease);
+        vacancy
     }
 
     /// A vacancy that the store does not know about.

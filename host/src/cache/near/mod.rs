@@ -23,6 +23,7 @@ use crate::clock::after;
 use crate::envelope::is_tagged;
 use crate::store::{InvalidationListener, Store, Tracking, Ttl};
 use crate::util::backoff::random;
+use crate::util::lock;
 
 mod invalidation;
 mod places;
@@ -185,7 +186,7 @@ impl Cache {
         if first.is_some() || is_first {
             return first.map(Cow::Borrowed);
         }
-        let mut reopened = near.reopened.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reopened = lock(&near.reopened);
         match &*reopened {
             Some((_, Some(last))) if last.has_place() => Some(Cow::Owned(Arc::clone(last))),
             Some((at, _)) if at.elapsed() < RETRY => None,
@@ -320,7 +321,7 @@ impl NearCache {
     /// Tracks changes in the current runtime, if the one that did so has ended.
     fn restart_tracking(&self, key_prefix: &str, store: &dyn Store) {
         if self.state.ended.swap(false, Ordering::SeqCst) {
-            let mut tracking = self.tracking.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tracking = lock(&self.tracking);
             if self.has_place() {
                 // The store must not know the listener under two numbers.
                 *tracking = None;
@@ -341,7 +342,7 @@ impl NearCache {
 impl Holding for NearCache {
     fn close(&self) {
         self.has_place.store(false, Ordering::SeqCst);
-        *self.tracking.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.tracking) = None;
         self.state.free_copies();
     }
 }

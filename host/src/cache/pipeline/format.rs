@@ -28,8 +28,8 @@ pub(in crate::cache) type EntryFormat = (Option<Vec<StageId>>, [StageId; 2], u64
 pub(in crate::cache) struct Formats {
     /// Whether entries have no envelope.
     pub(in crate::cache) bare: bool,
-    serializers: Vec<Option<Registered<dyn Serializer>>>,
-    compressors: Vec<Option<Registered<dyn Compressor>>>,
+    pub(super) serializers: Vec<Option<Registered<dyn Serializer>>>,
+    pub(super) compressors: Vec<Option<Registered<dyn Compressor>>>,
 }
 
 impl Formats {
@@ -44,26 +44,6 @@ impl Formats {
             serializers: serializers.iter().map(|choice| stages.serializer(choice)).collect::<Result<_, _>>()?,
             compressors: compressors.iter().map(|choice| stages.compressor(choice)).collect::<Result<_, _>>()?,
         })
-    }
-
-    /// The serializer that reads the entries of the stage `wrote`, if the cache has it: `own`, or one of the others.
-    #[allow(clippy::option_option, reason = "whether it can be read, and by which stage, which can be `none`")]
-    pub(in crate::cache) fn serializer<'a>(
-        &'a self,
-        own: Option<&'a Registered<dyn Serializer>>,
-        wrote: StageId,
-    ) -> Option<Option<&'a Registered<dyn Serializer>>> {
-        find(own, &self.serializers, wrote)
-    }
-
-    /// The compressor, likewise.
-    #[allow(clippy::option_option, reason = "whether it can be read, and by which stage, which can be `none`")]
-    pub(in crate::cache) fn compressor<'a>(
-        &'a self,
-        own: Option<&'a Registered<dyn Compressor>>,
-        wrote: StageId,
-    ) -> Option<Option<&'a Registered<dyn Compressor>>> {
-        find(own, &self.compressors, wrote)
     }
 
     /// All compressors that the cache reads, beginning with its own.
@@ -96,8 +76,9 @@ impl Formats {
     }
 }
 
+/// The stage that reads the entries of the stage `wrote`, if the cache has it: `own`, or one of the others.
 #[allow(clippy::option_option, reason = "whether it can be read, and by which stage, which can be `none`")]
-fn find<'a, T: ?Sized>(
+pub(super) fn reader<'a, T: ?Sized>(
     own: Option<&'a Registered<T>>,
     others: &'a [Option<Registered<T>>],
     wrote: StageId,

@@ -391,9 +391,9 @@ impl Pipeline {
 
     /// The stages with which this cache reads an entry.
     fn readers(&self, key: &str, wrote: WritingStages) -> Result<Readers<'_>, Error> {
-        let serializer = self.formats.serializer(self.serializer.as_ref(), wrote.serializer);
+        let serializer = format::reader(self.serializer.as_ref(), &self.formats.serializers, wrote.serializer);
         let serializer = serializer.ok_or_else(|| self.unreadable_stage(key, StageKind::Serializer, wrote.serializer))?;
-        let compressor = self.formats.compressor(self.compressor.as_ref(), wrote.compressor);
+        let compressor = format::reader(self.compressor.as_ref(), &self.formats.compressors, wrote.compressor);
         let compressor = compressor.ok_or_else(|| self.unreadable_stage(key, StageKind::Compressor, wrote.compressor))?;
         if let Some(stage) = serializer {
             check_format(key, (StageKind::Serializer, stage.name()), wrote.serializer_format, stage.stage().format())?;

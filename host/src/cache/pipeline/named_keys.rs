@@ -7,9 +7,10 @@
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use crate::envelope::Digest;
+use crate::util::lock;
 
 /// The names that were used recently, with their keys. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -45,7 +46,7 @@ impl NamedKeys {
     /// Records that a name stands for a key. False if it stands for another one already.
     pub(in crate::cache) fn record(&self, name: &str, key: Digest) -> bool {
         let name = self.shared.hasher.hash_one((self.stage_set, name));
-        let mut names = self.lock();
+        let mut names = lock(&self.shared.names);
         if let Some(known) = names.recent.get(&name) {
             return *known == key;
         }
@@ -60,12 +61,8 @@ impl NamedKeys {
     /// The key that a name stands for; `None` if it was not used recently.
     pub(in crate::cache) fn key_of(&self, name: &str) -> Option<Digest> {
         let name = self.shared.hasher.hash_one((self.stage_set, name));
-        let names = self.lock();
+        let names = lock(&self.shared.names);
         names.recent.get(&name).or_else(|| names.former.get(&name)).copied()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Names> {
-        self.shared.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -231,6 +228,6 @@ mod tests {
         }
         assert_eq!(names.key_of("name"), Some(one));
         assert_eq!(names.key_of("0"), None);
-        assert!(names.lock().recent.len() <= GENERATION && names.lock().former.len() <= GENERATION);
+        assert!(lock(&names.shared.names).recent.len() <= GENERATION && lock(&names.shared.names).former.len() <= GENERATION);
     }
 }

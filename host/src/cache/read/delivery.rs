@@ -4,13 +4,14 @@
 //! because they need not be `Send`. It pauses with each value instead, and the caller's future resumes it within the same poll.
 
 use std::future::poll_fn;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::task::Poll;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::error::Error;
+use crate::util::lock;
 
 /// The place where one driver and its caller meet.
 #[derive(Default)]
@@ -55,7 +56,7 @@ impl Delivery {
     }
 
     fn exchange(&self, message: Option<Message>) -> Option<Message> {
-        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), message)
+        std::mem::replace(&mut lock(&self.0), message)
     }
 }
 

@@ -232,7 +232,7 @@ impl Cache {
     }
 
     /// The result for an entry that has no key in the store, because of `error`.
-    pub(super) fn read_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Outcome<T>, Error> {
+    pub(in crate::cache) fn read_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Outcome<T>, Error> {
         match self.entry(self.rules(purpose, 1), "", Err(error)).1.progress.into_action() {
             Action::End(End::Error(error)) => Err(error),
             _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.ongoing.in_process.place(""), false))),

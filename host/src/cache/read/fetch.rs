@@ -150,8 +150,7 @@ impl Cache {
         // The clock is not free, and only values with an expiry in their envelope need it.
         let can_be_due = (rules.has_herd() || matches!(purpose, Purpose::Lookup(_)))
             && EntryHeader::read(stored).is_some_and(|header| header.expires.is_some());
-        match freshness_at(Some(stored), if can_be_due { self.inner.store.now() } else { 0 }, |took| rules.early(took, random()))
-        {
+        match freshness_at(stored, if can_be_due { self.inner.store.now() } else { 0 }, |took| rules.early(took, random())) {
             // A refresh would replace the entry. Decoding reports the missing key instead.
             Freshness::Due { .. } if self.inner.pipeline.lacks_key_of(stored) => Freshness::Fresh,
             freshness => freshness,

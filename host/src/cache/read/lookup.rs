@@ -6,7 +6,6 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::driver::{Outcome, Request};
-use super::rules::Purpose;
 use crate::cache::contract::{self, LookupOptions};
 use crate::cache::key::KeyParts;
 use crate::cache::metrics::Operation;
@@ -102,10 +101,6 @@ impl Cache {
         self.timed(Operation::LookupMany, lookup).await
     }
 
-    pub(in crate::cache) fn lookup_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Found<T>, Error> {
-        self.read_without_key(purpose, error).map(Outcome::into_found)
-    }
-
     /// [`Found::Failed`] as an error, for interfaces that have no other way to report it.
     pub(crate) fn no_value(&self, why: String) -> Error {
         Unavailable { store: self.inner.store.free.address().to_owned(), why: UnavailableReason::NoValue(why) }.into()
@@ -113,7 +108,7 @@ impl Cache {
 }
 
 impl<T> Outcome<T> {
-    fn into_found(self) -> Found<T> {
+    pub(in crate::cache) fn into_found(self) -> Found<T> {
         match self {
             Self::Hit(value) => Found::Hit(value),
             Self::Vacant(vacancy) => Found::Vacant(vacancy),

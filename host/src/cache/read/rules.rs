@@ -284,7 +284,7 @@ impl Rules {
 
     /// For an entry that is not to be claimed, however old it is.
     fn serve(self, key: &str, stored: Bytes) -> Action {
-        match freshness_at(Some(&stored), 0, |_| 0) {
+        match freshness_at(&stored, 0, |_| 0) {
             // Another caller refreshes the entry, or the store has decided that it is not due.
             Freshness::Fresh | Freshness::Due { .. } => Action::Decode(stored),
             freshness => self.without_value(key, stored, freshness),

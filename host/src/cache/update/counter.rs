@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::cbor::{self, Head, Reader, major, put_head};
+use crate::cbor::{self, Head, Reader, put_integer};
 use crate::envelope::{MAGIC, TAGGED};
 
 /// The number in a value. `is_text` is for a cache without a serializer, whose counters are those of Redis and of `wasi:keyvalue`.
@@ -24,10 +24,7 @@ pub(super) fn write(number: i64, is_text: bool) -> Bytes {
         return cbor::wrap_bytes(number.to_string().as_bytes()).into();
     }
     let mut value = Vec::new();
-    match u64::try_from(number) {
-        Ok(number) => put_head(&mut value, major::UNSIGNED, number),
-        Err(_) => put_head(&mut value, major::NEGATIVE, number.unsigned_abs() - 1),
-    }
+    put_integer(&mut value, number);
     value.into()
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::mem::ManuallyDrop;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use foldhash::HashMap;
@@ -26,6 +26,7 @@ use crate::envelope::{Envelope, HEADER, StageId};
 use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::store::home::is_lasting;
 use crate::store::{Counter, IncrementRequest, Reply};
+use crate::util::lock;
 
 /// The script refuses numbers from this size on.
 const EXACT: u64 = 1 << 53;
@@ -251,7 +252,7 @@ impl Increment {
     }
 
     fn lists(&self) -> MutexGuard<'_, Lists> {
-        self.cache.inner.ongoing.increments.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cache.inner.ongoing.increments.0)
     }
 
     fn unanswered(&self) -> Error {

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use foldhash::HashMap;
@@ -76,7 +76,7 @@ impl KeyTurns {
     }
 
     fn queue_of(&self, key: &str) -> Arc<Queue> {
-        let mut queues = self.queues();
+        let mut queues = lock(&self.0);
         if let Some(queue) = queues.get(key).and_then(Weak::upgrade) {
             return queue;
         }
@@ -85,13 +85,9 @@ impl KeyTurns {
         queue
     }
 
-    fn queues(&self) -> MutexGuard<'_, HashMap<Arc<str>, Weak<Queue>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     #[cfg(test)]
     pub(in crate::cache) fn is_empty(&self) -> bool {
-        self.queues().is_empty()
+        lock(&self.0).is_empty()
     }
 }
 
@@ -118,7 +114,7 @@ impl Queue {
     }
 
     fn unlist(&self) {
-        let mut queues = self.all.queues();
+        let mut queues = lock(&self.all.0);
         if queues.get(&self.key).is_some_and(|listed| std::ptr::eq(listed.as_ptr(), self)) {
             queues.remove(&self.key);
         }

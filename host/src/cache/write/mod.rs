@@ -93,14 +93,6 @@ impl Cache {
         values: impl Iterator<Item = (KeyParts<'k>, Bytes)>,
         expire: Option<Duration>,
     ) -> Result<Vec<bool>, Error> {
-        self.timed(Operation::SetMany, self.write_in_chunks(values, expire)).await
-    }
-
-    async fn write_in_chunks<'k>(
-        &self,
-        values: impl Iterator<Item = (KeyParts<'k>, Bytes)>,
-        expire: Option<Duration>,
-    ) -> Result<Vec<bool>, Error> {
         let longest = self.inner.expiry.longest(expire)?;
         // Without entries, no tag has to be stored.
         if values.size_hint().1 == Some(0) {

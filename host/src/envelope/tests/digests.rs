@@ -79,7 +79,7 @@ fn damaged_envelope_with_digests_is_refused() {
         }
     }
     let section = [3, 0, 1, b'a', 0];
-    let stored = layout::seal_with_digests(&PLAIN, &section, &[0; 24], b"payload").unwrap();
+    let stored = layout::seal(&PLAIN, WITH_DIGESTS, &section, &[0; 24], b"payload").unwrap();
     assert_eq!(open(&stored), Err(Corrupt::Tags { key: "k".into() }));
 }
 

@@ -40,13 +40,13 @@ fn malformed_tags_are_refused() {
     ];
     for section in odd {
         let section = [&u16::try_from(section.len()).unwrap().to_le_bytes()[..], &section].concat();
-        let stored = layout::seal_tagged(&PLAIN, &section, b"payload").unwrap();
+        let stored = layout::seal(&PLAIN, TAGGED, &section, &[], b"payload").unwrap();
         assert_eq!(open(&stored), Err(Corrupt::Tags { key: "k".into() }), "{section:?}");
         assert!(is_tagged(&stored) && super::super::tags(&stored).is_empty());
     }
     // Duplicate tags are harmless.
     let section = [&20_u16.to_le_bytes()[..], &one(b"a").repeat(2)].concat();
-    assert!(open(&layout::seal_tagged(&PLAIN, &section, b"payload").unwrap()).is_ok());
+    assert!(open(&layout::seal(&PLAIN, TAGGED, &section, &[], b"payload").unwrap()).is_ok());
 }
 
 #[test]
