@@ -1,11 +1,9 @@
 //! A tenant's account: its quotas, its usage, and what has to end with it. Locks, caches, stages and guests all charge the same one.
 
 use std::fmt;
-use std::pin::Pin;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, fence};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -214,7 +212,7 @@ impl Account {
         self.quotas.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// False for a guest that was loaded without a tenant and has no quotas. Nobody can read its usage, so it need not be counted.
+    /// False for an unlisted tenant without quotas, whose usage is not counted.
     pub(crate) fn is_metered(&self) -> bool {
         self.is_metered
     }
@@ -255,7 +253,8 @@ impl Account {
     /// Counts requests to the store, unless the tenant is closed or they exceed its quota.
     pub(crate) fn charge_requests(&self, count: u64) -> Result<(), Error> {
         self.check_open()?;
-        self.charge(&self.requests, count, "requests", "requests")?;
+        self.spend(&self.requests, count, "requests", "requests")?;
+        self.requests.total.fetch_add(count, Relaxed);
         self.report(|metrics| &metrics.requests, count);
         Ok(())
     }
@@ -269,12 +268,6 @@ impl Account {
     pub(crate) fn reserve_write(&self, bytes: u64) -> Result<ReservedWrite<'_>, Box<SpentQuota>> {
         self.spend(&self.written_bytes, bytes, "write_bytes", "written bytes")?;
         Ok(ReservedWrite { account: self, bytes })
-    }
-
-    fn charge(&self, counter: &Counter, amount: u64, setting: &'static str, unit: &str) -> Result<(), Box<SpentQuota>> {
-        self.spend(counter, amount, setting, unit)?;
-        counter.total.fetch_add(amount, Relaxed);
-        Ok(())
     }
 
     fn spend(&self, counter: &Counter, amount: u64, setting: &'static str, unit: &str) -> Result<(), Box<SpentQuota>> {
@@ -443,22 +436,11 @@ impl Drop for Measurement<'_> {
 
 /// Charges the processor time of a future that runs on a task of its own. It never pauses, because others may wait for it.
 pub(crate) fn charged<F: Future>(account: Option<Arc<Account>>, work: F) -> impl Future<Output = F::Output> {
-    ChargedWork { account, work: Box::pin(work) }
-}
-
-struct ChargedWork<F> {
-    account: Option<Arc<Account>>,
-    work: Pin<Box<F>>,
-}
-
-impl<F: Future> Future for ChargedWork<F> {
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let Self { account, work } = self.get_mut();
+    let mut work = Box::pin(work);
+    std::future::poll_fn(move |cx| {
         let _measured = account.as_deref().and_then(Account::measure);
         work.as_mut().poll(cx)
-    }
+    })
 }
 
 /// Memory that counts against a tenant's quota until this is dropped.

@@ -19,9 +19,10 @@ pub(crate) const CONTRACT_VERSION: &str = "1.3.0";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ComponentInfo {
     is_module: bool,
-    imports: Vec<Import>,
+    pub(crate) imports: Vec<Import>,
     exports: Vec<String>,
-    may_export_async: bool,
+    /// `false` if all its exports are synchronous. Otherwise only compiling shows whether they are.
+    pub(crate) may_export_async: bool,
     language: Option<Language>,
     has_line_table: bool,
     tools: Vec<String>,
@@ -101,7 +102,7 @@ pub(crate) struct ImportContent {
 }
 
 /// The start of the names of bellwether's packages.
-const NAMESPACE: &str = "bellwether:";
+pub(crate) const NAMESPACE: &str = "bellwether:";
 
 /// The interfaces that the stages export, without their versions.
 const STAGES: [(&str, StageKind); 3] = [
@@ -217,14 +218,10 @@ impl ComponentInfo {
         self.tools.iter().map(String::as_str)
     }
 
-    /// The imports with what they consist of.
-    pub(crate) fn all_imports(&self) -> &[Import] {
-        &self.imports
-    }
-
-    /// `false` if all its exports are synchronous. Otherwise only compiling shows whether they are.
-    pub(crate) fn may_export_async(&self) -> bool {
-        self.may_export_async
+    /// The imports that a linker has to have. What consists only of types need not be there.
+    pub(crate) fn needed_imports(&self) -> impl Iterator<Item = &str> {
+        let needed = self.imports.iter().filter(|import| import.content.as_ref().is_some_and(|content| content.needs_host));
+        needed.map(|import| import.name.as_str())
     }
 
     /// The text for a core module, with the command that builds a component in its language; `None` for a component.

@@ -61,7 +61,7 @@ fn component_needs_and_contract_follow_from_its_imports() {
 fn asynchronous_import_is_found() {
     let of = |asynchronous| {
         let info = ComponentInfo::parse(&component("a:b/c@1.0.0", asynchronous, "d:e/f")).unwrap();
-        info.all_imports()[0].content.clone().unwrap()
+        info.imports[0].content.clone().unwrap()
     };
     assert_eq!(of(true), ImportContent { needs_host: true, asynchronous: Some("f".to_owned()) });
     assert_eq!(of(false), ImportContent { needs_host: true, asynchronous: None });

@@ -118,13 +118,13 @@ pub(super) fn try_out<T>(
     wasm: &[u8],
     splitting: Splitting,
     in_use: &[CodeDigest],
-    turn: impl Fn(&CodeDigest) -> T,
+    turn: impl Fn(ComponentDigest) -> T,
 ) -> wasmtime::Result<()> {
     let changed = compiler.rewrite(wasm);
     let wasm = changed.as_ref().map_or(wasm, |(changed, _)| changed);
     let turn_if_new = |part: &[u8]| {
         let digest = ComponentDigest::of(part);
-        (!in_use.contains(digest.as_bytes())).then(|| (digest, turn(digest.as_bytes())))
+        (!in_use.contains(digest.as_bytes())).then(|| (digest, turn(digest)))
     };
     let in_parts = in_parts(&compiler.engine, wasm, splitting, |split| {
         if let Some((digest, _turn)) = turn_if_new(&split.rest) {

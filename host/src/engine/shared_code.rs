@@ -9,10 +9,6 @@ use crate::util::lock;
 /// A digest as the compiler's process reads it.
 pub(super) type CodeDigest = [u8; 32];
 
-pub(super) fn digest(wasm: &[u8]) -> CodeDigest {
-    *ComponentDigest::of(wasm).as_bytes()
-}
-
 /// Compiled code `T` by the digest of its source, for as long as it is in use.
 #[derive(Debug)]
 pub(crate) struct SharedCode<T>(Mutex<HashMap<ComponentDigest, Arc<CodeEntry<T>>>>);

@@ -8,7 +8,6 @@
 //! same time, but goes on afterwards.
 
 use std::ffi::OsString;
-use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -22,7 +21,7 @@ use super::code_cache::{CodeCache, OpenCodeCache};
 use super::compiled::CompiledComponent;
 use super::config::{ExtraProposals, GUEST_STACK};
 use super::part_compiler::{PartCompiler, try_out};
-use super::shared_code::{CodeDigest, digest};
+use super::shared_code::CodeDigest;
 use super::split::Splitting;
 use super::{Target, images};
 use crate::clock::millis;
@@ -200,7 +199,7 @@ fn compile(
     compiler: &PartCompiler,
 ) -> Result<CompiledComponent, String> {
     let (target, code_cache) = (compiler.target, compiler.cache());
-    let known = KnownComponent::of(digest.as_bytes(), target, code_cache);
+    let known = KnownComponent::of(digest, target, code_cache);
     let is_known = known.as_ref().is_some_and(KnownComponent::is_known);
     let has_trial = !is_known && CAN_COMPILE.load(Relaxed);
     if has_trial {
@@ -263,7 +262,8 @@ fn compile_on_thread<T: Send + 'static>(
 
 /// Whether another process compiles a component first, because it is new to this machine.
 pub(crate) fn needs_trial(wasm: &[u8], target: Target, code_cache: Option<&OpenCodeCache>) -> bool {
-    CAN_COMPILE.load(Relaxed) && !KnownComponent::of(&digest(wasm), target, code_cache).is_some_and(|known| known.is_known())
+    CAN_COMPILE.load(Relaxed)
+        && !KnownComponent::of(ComponentDigest::of(wasm), target, code_cache).is_some_and(|known| known.is_known())
 }
 
 /// Tells the user why nothing happens. Each compilation is mentioned once at most.
@@ -453,20 +453,14 @@ impl Target {
     }
 
     /// The name of a mark in the code cache.
-    fn mark(self, digest: &CodeDigest) -> String {
+    fn mark(self, digest: ComponentDigest) -> String {
         let kind = match self {
             Self::Guest { .. } => "guest-",
             Self::Stage { has_images: false, .. } => "copying-stage-",
             Self::Stage { has_images: true, .. } => "stage-",
         };
-        digest.iter().fold(
-            self.proposals().settings().flat_map(|setting| [setting, "-"]).chain([kind]).collect(),
-            |mut name: String, byte| {
-                // Writing to a text cannot fail.
-                let _ = write!(name, "{byte:02x}");
-                name
-            },
-        )
+        let settings: String = self.proposals().settings().flat_map(|setting| [setting, "-"]).collect();
+        format!("{settings}{kind}{digest}")
     }
 
     fn to_text(self) -> String {
@@ -499,7 +493,7 @@ struct KnownComponent(PathBuf);
 
 impl KnownComponent {
     /// `None` without a directory for marks.
-    fn of(digest: &CodeDigest, target: Target, code_cache: Option<&OpenCodeCache>) -> Option<Self> {
+    fn of(digest: ComponentDigest, target: Target, code_cache: Option<&OpenCodeCache>) -> Option<Self> {
         Some(Self(code_cache?.mark(&target.mark(digest))))
     }
 
@@ -516,7 +510,7 @@ impl KnownComponent {
 
 /// Waits until no other compiler has the turn for a part. That one has then put the code into the cache, or has ended. So components
 /// that are loaded at the same time compile their interpreter once. Without a turn, a part may be compiled twice.
-fn wait_for_turn(code_cache: &OpenCodeCache, target: Target, part: &CodeDigest) -> Option<File> {
+fn wait_for_turn(code_cache: &OpenCodeCache, target: Target, part: ComponentDigest) -> Option<File> {
     let mark = code_cache.mark(&format!("turn-{}", target.mark(part)));
     // It fails if the mark exists.
     let _ = create_mark(&mark);

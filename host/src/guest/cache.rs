@@ -147,7 +147,11 @@ async fn get(
     let answers = if joined {
         Box::pin(read_joined(&mut guest, &this, keys, content)).await?
     } else {
-        read(begin(&mut guest, &this, &keys, content.as_ref())?, keys, content).await?
+        let call = Call::begin(&mut guest, &this, text_sizes(&keys) + size(content.as_ref()))?;
+        let read = call.perform(|cache| async move {
+            contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: false }).await
+        });
+        read.await?
     };
     let deliver = |answer: Result<Answer, Error>| match answer.map(Answer::deliver) {
         Ok(contract::Reading::Hit(value)) => Ok(Reading::Hit(value)),
@@ -156,13 +160,6 @@ async fn get(
         Err(error) => Err(guest.told(error)),
     };
     Ok(answers.into_iter().map(deliver).collect())
-}
-
-/// Reads the keys of one task.
-fn read(call: Call<Cache>, keys: Vec<String>, content: Option<Cbor>) -> impl Future<Output = Result<Answers, Failure>> + Send {
-    call.perform(|cache| async move {
-        contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: false }).await
-    })
 }
 
 /// Reads the keys of many tasks. Each key counts as a call, and fails alone if the quota has no room for it.
@@ -262,7 +259,7 @@ async fn delete(
     keys: Vec<String>,
     EntryOptions { content, .. }: EntryOptions,
 ) -> Result<u64, Failure> {
-    let call = begin(&mut guest, &this, &keys, content.as_ref())?;
+    let call = Call::begin(&mut guest, &this, text_sizes(&keys) + size(content.as_ref()))?;
     call.perform(|cache| async move { contract::delete(&cache, &keys, content.as_deref()).await }).await
 }
 
@@ -395,18 +392,8 @@ async fn fail(
     Ok(FailureReport { recorded: failure.recorded, value: failure.value })
 }
 
-/// Begins a call whose arguments are keys and content.
-fn begin(
-    guest: &mut Caller<'_>,
-    this: &Resource<CacheEntry>,
-    keys: &[String],
-    content: Option<&Cbor>,
-) -> Result<Call<Cache>, Failure> {
-    Call::begin(guest, this, text_sizes(keys) + size(content))
-}
-
 /// What each further item of a list counts for in addition to its bytes.
-const ITEM_OVERHEAD: usize = 48;
+pub(super) const ITEM_OVERHEAD: usize = 48;
 
 /// What each further key of `ttl` counts for besides that. It is a request of its own, and has a copy of the content.
 const REQUEST_BYTES: usize = 2_048;

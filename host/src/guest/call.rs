@@ -38,11 +38,6 @@ pub enum Extension {}
 /// What options borrow.
 pub type ExtensionEntry = Entry<Extension>;
 
-/// Quota that is reserved for a new resource. It is reserved before the store is asked, so that no lock is acquired for which there is no
-/// quota.
-#[derive(Debug)]
-pub(super) struct Reservation(Share);
-
 /// A call within the quota. It counts as in flight, and keeps the native object of its resource alive, until it is dropped.
 pub(super) struct Call<N> {
     pub(super) native: Arc<N>,
@@ -125,27 +120,23 @@ impl<N: Granted> Call<N> {
 }
 
 impl BellwetherCtxView<'_> {
-    /// Reserves quota for a resource that counts as `count` resources, at least 1.
-    pub(super) fn reserve(&self, count: usize) -> Result<Reservation, Failure> {
-        Ok(Reservation(self.ctx.quota.resources(count.max(1))?))
+    /// Reserves quota for a resource that counts as `count` resources, at least 1. Call it before the store is asked, so that no lock
+    /// is acquired for which there is no quota.
+    pub(super) fn reserve(&self, count: usize) -> Result<Share, Failure> {
+        Ok(self.ctx.quota.resources(count.max(1))?)
     }
 
     /// Adds a resource to the guest's table.
-    pub(super) fn insert<N: Send + Sync + 'static>(
-        &mut self,
-        native: N,
-        reserved: Reservation,
-    ) -> Result<Resource<Entry<N>>, Failure> {
+    pub(super) fn insert<N: Send + Sync + 'static>(&mut self, native: N, reserved: Share) -> Result<Resource<Entry<N>>, Failure> {
         self.insert_shared(Arc::new(native), reserved)
     }
 
     pub(super) fn insert_shared<N: Send + Sync + 'static>(
         &mut self,
         native: Arc<N>,
-        reserved: Reservation,
+        reserved: Share,
     ) -> Result<Resource<Entry<N>>, Failure> {
-        let entry = Entry { native, share: reserved.0 };
-        self.table.push(entry).map_err(|why| Failure::Trap(why.into()))
+        self.table.push(Entry { native, share: reserved }).map_err(|why| Failure::Trap(why.into()))
     }
 
     /// The native object of a resource.

@@ -90,96 +90,38 @@ impl Default for CallLimits {
     }
 }
 
+/// Gives each field a setter with its name.
+macro_rules! setters {
+    ($($(#[$attribute:meta])* $field:ident: $value:ty,)*) => {$(
+        #[doc = concat!("Sets [`", stringify!($field), "`](field@Self::", stringify!($field), ").")]
+        $(#[$attribute])*
+        pub fn $field(self, $field: $value) -> Self {
+            Self { $field: $field.into(), ..self }
+        }
+    )*};
+}
+
 impl CallLimits {
-    /// Sets [`memory`](field@Self::memory).
-    pub fn memory(self, memory: u64) -> Self {
-        Self { memory, ..self }
-    }
-
-    /// Sets [`table`](field@Self::table).
-    pub fn table(self, table: u64) -> Self {
-        Self { table, ..self }
-    }
-
-    /// Sets [`deadline`](field@Self::deadline).
-    #[doc(alias = "timeout")]
-    pub fn deadline(self, deadline: impl Into<Option<Duration>>) -> Self {
-        Self { deadline: deadline.into(), ..self }
-    }
-
-    /// Sets [`processor_time`](field@Self::processor_time).
-    #[doc(alias = "CPU time")]
-    pub fn processor_time(self, processor_time: impl Into<Option<Duration>>) -> Self {
-        Self { processor_time: processor_time.into(), ..self }
-    }
-
-    /// Sets [`call_bytes`](field@Self::call_bytes).
-    pub fn call_bytes(self, call_bytes: u64) -> Self {
-        Self { call_bytes, ..self }
-    }
-
-    /// Sets [`resources`](field@Self::resources).
-    pub fn resources(self, resources: u64) -> Self {
-        Self { resources, ..self }
-    }
-
-    /// Sets [`calls`](field@Self::calls).
-    pub fn calls(self, calls: u64) -> Self {
-        Self { calls, ..self }
-    }
-
-    /// Sets [`bytes`](field@Self::bytes).
-    pub fn bytes(self, bytes: u64) -> Self {
-        Self { bytes, ..self }
-    }
-
-    /// Sets [`output`](field@Self::output).
-    pub fn output(self, output: u64) -> Self {
-        Self { output, ..self }
-    }
-
-    /// Sets [`write_bytes`](field@Self::write_bytes).
-    pub fn write_bytes(self, write_bytes: impl Into<Option<u64>>) -> Self {
-        Self { write_bytes: write_bytes.into(), ..self }
-    }
-
-    /// Sets [`lock_names`](field@Self::lock_names).
-    pub fn lock_names(self, lock_names: u64) -> Self {
-        Self { lock_names, ..self }
-    }
-
-    /// Sets [`max_lease`](field@Self::max_lease).
-    pub fn max_lease(self, max_lease: Duration) -> Self {
-        Self { max_lease, ..self }
-    }
-
-    /// Sets [`min_retry`](field@Self::min_retry).
-    pub fn min_retry(self, min_retry: Duration) -> Self {
-        Self { min_retry, ..self }
-    }
-
-    /// Sets [`http_response`](field@Self::http_response).
-    pub fn http_response(self, http_response: Duration) -> Self {
-        Self { http_response, ..self }
-    }
-
-    /// Sets [`http_body`](field@Self::http_body).
-    pub fn http_body(self, http_body: u64) -> Self {
-        Self { http_body, ..self }
-    }
-
-    /// Sets [`http_concurrency`](field@Self::http_concurrency).
-    pub fn http_concurrency(self, http_concurrency: usize) -> Self {
-        Self { http_concurrency, ..self }
-    }
-
-    /// Sets [`http_wait`](field@Self::http_wait).
-    pub fn http_wait(self, http_wait: Duration) -> Self {
-        Self { http_wait, ..self }
-    }
-
-    /// Sets [`disconnect_grace`](field@Self::disconnect_grace).
-    pub fn disconnect_grace(self, disconnect_grace: Duration) -> Self {
-        Self { disconnect_grace, ..self }
+    setters! {
+        memory: u64,
+        table: u64,
+        #[doc(alias = "timeout")]
+        deadline: impl Into<Option<Duration>>,
+        #[doc(alias = "CPU time")]
+        processor_time: impl Into<Option<Duration>>,
+        call_bytes: u64,
+        resources: u64,
+        calls: u64,
+        bytes: u64,
+        output: u64,
+        write_bytes: impl Into<Option<u64>>,
+        lock_names: u64,
+        max_lease: Duration,
+        min_retry: Duration,
+        http_response: Duration,
+        http_body: u64,
+        http_concurrency: usize,
+        http_wait: Duration,
+        disconnect_grace: Duration,
     }
 }

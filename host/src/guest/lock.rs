@@ -7,10 +7,10 @@ use wasmtime::component::Resource;
 
 use super::bindings::bellwether::core::lock::{Options, Target, Wait};
 use super::bindings::bellwether::core::types::Milliseconds;
-use super::call::{Call, Entry, Extension, Reservation};
+use super::call::{Call, Entry, Extension};
 use super::convert::Failure;
 use super::interface::{Caller, Interface, call};
-use super::quota::LockUse;
+use super::quota::{LockUse, Share};
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::clock::millis;
 use crate::lock::contract::{self, AnyGuard, AnyLock, Class};
@@ -53,7 +53,7 @@ fn open(mut guest: BellwetherCtxView<'_>, (target, options): (Target, Options)) 
     let rules = lock_use.rules();
     let options = options.complete(rules.default_lease());
     let lock = AnyLock::open(locks, &target, class, rules.apply(options)?)?;
-    let reserved = guest.reserve(lock.name_count())?;
+    let reserved = guest.reserve(lock.names().count())?;
     target.names().iter().try_for_each(|name| lock_use.add(name, options.lease.is_none()))?;
     guest.insert(lock, reserved)
 }
@@ -68,12 +68,12 @@ async fn acquire(mut guest: Caller<'_>, this: Resource<LockEntry>, wait: Wait) -
 }
 
 /// Reserves the quota of a guard, and names the caller for the lock's class. An earlier call may have opened the lock.
-fn prepare_guard(guest: &mut Caller<'_>, call: &mut Call<AnyLock>) -> Result<Reservation, Failure> {
+fn prepare_guard(guest: &mut Caller<'_>, call: &mut Call<AnyLock>) -> Result<Share, Failure> {
     guest.with(|view| {
         if let Some(lock) = view.ctx.caller().and_then(|caller| call.native.for_caller(caller)) {
             call.native = Arc::new(lock);
         }
-        view.reserve(call.native.name_count())
+        view.reserve(call.native.names().count())
     })
 }
 
@@ -101,7 +101,7 @@ async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseco
 
 async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
-    call.charge_renewals(call.native.name_count())?;
+    call.charge_renewals(call.native.names().count())?;
     call.perform(|guard| async move { guard.renew().await }).await
 }
 

@@ -118,13 +118,13 @@ impl Pool {
 
 /// How a guest may use locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LockRules {
+pub(super) struct LockRules {
     /// How many different names it may use within a day.
-    pub(crate) names: u64,
+    names: u64,
     /// The longest lease.
-    pub(crate) max_lease: Duration,
+    max_lease: Duration,
     /// The shortest pause between two attempts while waiting.
-    pub(crate) min_retry: Duration,
+    min_retry: Duration,
 }
 
 impl LockRules {

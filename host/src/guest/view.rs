@@ -87,7 +87,7 @@ pub struct BellwetherCtx {
     pub(super) lock_use: LockUse,
     pub(super) executor: CallExecutor,
     /// The last error that the guest got from a call.
-    pub(super) last_error: Option<Error>,
+    pub(crate) last_error: Option<Error>,
     pub(super) caller: Option<Caller>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
 }
@@ -140,11 +140,6 @@ impl BellwetherCtx {
     pub(crate) fn with_ticker(mut self, ticker: &Arc<EpochTicker>) -> Self {
         self.executor.parts().ticker = Some(Arc::clone(ticker));
         self
-    }
-
-    /// The last error that the guest got from a call.
-    pub(crate) fn last_error(&self) -> Option<&Error> {
-        self.last_error.as_ref()
     }
 
     pub(super) fn observe_error(&self, error: &Error) {

@@ -126,16 +126,6 @@ impl AnyLock {
         }
     }
 
-    /// A lock and its guard each use as much quota as that many locks of one name.
-    #[must_use]
-    #[cfg(feature = "component")]
-    pub(crate) fn name_count(&self) -> usize {
-        match self {
-            Self::OneName(_) => 1,
-            Self::ManyNames(lock) => lock.names().count(),
-        }
-    }
-
     pub async fn acquire(&self, wait: Wait) -> Result<Option<AnyGuard>, Error> {
         Ok(match self {
             Self::OneName(lock) => lock.acquire(wait).await?.map(AnyGuard::OneName),
@@ -164,22 +154,18 @@ impl AnyGuard {
         either!(self, guard => guard)
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        let guards = match self {
+            Self::OneName(guard) => slice::from_ref(guard),
+            Self::ManyNames(guard) => &*guard.guards,
+        };
+        guards.iter().map(Guard::name)
+    }
+
     /// The name of one of its locks.
     #[must_use]
     pub fn name(&self) -> &str {
-        match self {
-            Self::OneName(guard) => guard.name(),
-            Self::ManyNames(guard) => guard.names().next().unwrap_or_default(),
-        }
-    }
-
-    #[must_use]
-    #[cfg(feature = "component")]
-    pub(crate) fn name_count(&self) -> usize {
-        match self {
-            Self::OneName(_) => 1,
-            Self::ManyNames(guard) => guard.names().count(),
-        }
+        self.names().next().unwrap_or_default()
     }
 
     #[must_use]
@@ -223,6 +209,7 @@ impl AnyGuard {
 /// What the host needs to apply a guest's grant.
 #[cfg(feature = "component")]
 impl AnyLock {
+    /// Each name once. A lock and its guard each use as much quota as that many locks of one name.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         let locks = match self {
             Self::OneName(lock) => slice::from_ref(lock),
@@ -247,14 +234,6 @@ impl AnyLock {
 
 #[cfg(feature = "component")]
 impl AnyGuard {
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        let guards = match self {
-            Self::OneName(guard) => slice::from_ref(guard),
-            Self::ManyNames(guard) => &*guard.guards,
-        };
-        guards.iter().map(Guard::name)
-    }
-
     pub(crate) fn class(&self) -> Option<&str> {
         let Self::OneName(guard) = self else { return None };
         guard.class.as_deref()

@@ -234,8 +234,8 @@ impl Guard {
         }
     }
 
-    /// Gives up the guard without releasing the lock, and returns the token with which [`super::Lock::adopt`] takes it over. The
-    /// lease is not renewed any longer.
+    /// Gives up the guard without releasing the lock, and returns the token with which [`super::LockHandle::adopt`] takes it over.
+    /// The lease is not renewed any longer.
     ///
     /// # Errors
     /// [`Error::Invalid`] for the guard of a read-write lock or of a permit, which cannot be handed over; [`Error::NotHeld`] if

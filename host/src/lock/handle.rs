@@ -34,6 +34,7 @@ use crate::names::LockMode;
 /// # }
 /// ```
 #[must_use = "nothing is locked until `acquire`, `try_acquire` or `acquire_within` is awaited"]
+#[derive(Clone)]
 pub struct LockHandle<L = Lock> {
     locks: Locks,
     /// For error messages and `Debug`.
@@ -90,8 +91,7 @@ impl Locks {
     /// # }
     /// ```
     pub fn lock(&self, name: &str) -> LockHandle {
-        let lock: Arc<str> = name.into();
-        LockHandle::new(self, name, move |locks, options| locks.open_lock(&lock, LockMode::Alone, options))
+        self.handle(name, LockMode::Alone)
     }
 
     /// A read-write lock, to be acquired for reading, along with other readers.
@@ -102,14 +102,12 @@ impl Locks {
     ///
     /// Do not acquire it for reading again while holding it: the second acquire can wait behind a writer that waits for the first.
     pub fn read_lock(&self, name: &str) -> LockHandle {
-        let lock: Arc<str> = name.into();
-        LockHandle::new(self, name, move |locks, options| locks.open_lock(&lock, LockMode::Reader, options))
+        self.handle(name, LockMode::Reader)
     }
 
     /// A read-write lock, to be acquired for writing, by one holder alone: see [`Locks::read_lock`].
     pub fn write_lock(&self, name: &str) -> LockHandle {
-        let lock: Arc<str> = name.into();
-        LockHandle::new(self, name, move |locks, options| locks.open_lock(&lock, LockMode::Writer, options))
+        self.handle(name, LockMode::Writer)
     }
 
     /// One of the `of` permits of a semaphore.
@@ -158,6 +156,11 @@ impl Locks {
     pub fn multi_lock(&self, names: impl IntoIterator<Item = impl AsRef<str>>) -> LockHandle<MultiLock> {
         let names: Vec<String> = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
         LockHandle::new(self, &names.join(", "), move |locks, options| MultiLock::open(locks, &names, options))
+    }
+
+    fn handle(&self, name: &str, mode: LockMode) -> LockHandle {
+        let lock: Arc<str> = name.into();
+        LockHandle::new(self, name, move |locks, options| locks.open_lock(&lock, mode, options))
     }
 }
 
@@ -236,6 +239,68 @@ impl<L> LockHandle<L> {
     }
 }
 
+/// The methods that the handles of one name and of several have alike.
+macro_rules! impl_acquire {
+    ($lock:ty, $guard:ty) => {
+        impl LockHandle<$lock> {
+            /// Checks the name and the settings now, and not at the first acquire. Sends nothing.
+            ///
+            /// # Errors
+            /// [`Error::Invalid`] for a name or settings that cannot work; [`Error::Limit`] for a name or a note that is too long, or
+            /// for too many names.
+            pub fn check(&self) -> Result<(), Error> {
+                self.lock().map(drop)
+            }
+
+            /// Acquires the lock, however long that takes. Dropping the future stops the wait, and a lock that it may have acquired by
+            /// then is released in the background.
+            ///
+            /// Of several names, every acquire gets all or none.
+            ///
+            /// # Errors
+            /// As of [`LockHandle::check`] and [`Lock::acquire`].
+            pub async fn acquire(&self) -> Result<$guard, Error> {
+                self.lock()?.acquire(Wait::Forever).await?.ok_or_else(|| self.gave_up())
+            }
+
+            /// Acquires the lock if it is free; `None` if it is not.
+            ///
+            /// # Errors
+            /// As of [`LockHandle::acquire`].
+            pub async fn try_acquire(&self) -> Result<Option<$guard>, Error> {
+                self.lock()?.acquire(Wait::None).await
+            }
+
+            /// Acquires the lock, and waits for up to `time`. `None` if it is still held by others then.
+            ///
+            /// # Errors
+            /// As of [`LockHandle::acquire`].
+            #[doc(alias = "timeout")]
+            pub async fn acquire_within(&self, time: Duration) -> Result<Option<$guard>, Error> {
+                self.lock()?.acquire(Wait::UpTo(time)).await
+            }
+
+            /// Acquires the lock with a wait that is a value. `None` if it is still held by others when the wait is over.
+            ///
+            /// # Errors
+            /// As of [`LockHandle::acquire`].
+            pub async fn acquire_with(&self, wait: Wait) -> Result<Option<$guard>, Error> {
+                self.lock()?.acquire(wait).await
+            }
+
+            /// What the waiters of this process wait for at the moment: other holders, or the store. `None` if there are no waiters.
+            /// Sends nothing, so it can explain why an acquire that is under way takes long.
+            #[must_use]
+            pub fn waiting_for(&self) -> Option<WaitReason> {
+                self.lock().ok()?.waiting_for()
+            }
+        }
+    };
+}
+
+impl_acquire!(Lock, Guard);
+impl_acquire!(MultiLock, MultiGuard);
+
 impl LockHandle {
     /// Makes it a lock of a class that [`Locks::with_class`] registered. `note` tells the class why the lock is wanted, in at
     /// most [`MAX_NOTE`](super::MAX_NOTE) bytes. Read-write locks and semaphores have no classes.
@@ -244,68 +309,32 @@ impl LockHandle {
         self.set(|_| {})
     }
 
-    /// Checks the name and the settings now, and not at the first acquire. Sends nothing.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] for a name or settings that cannot work; [`Error::Limit`] for a name or a note that is too long.
-    pub fn check(&self) -> Result<(), Error> {
-        self.lock().map(drop)
-    }
-
-    /// Acquires the lock, however long that takes. Dropping the future stops the wait, and a lock that it may have acquired by
-    /// then is released in the background.
-    ///
-    /// # Errors
-    /// As of [`LockHandle::check`] and [`Lock::acquire`].
-    pub async fn acquire(&self) -> Result<Guard, Error> {
-        self.lock()?.acquire(Wait::Forever).await?.ok_or_else(|| self.gave_up())
-    }
-
-    /// Acquires the lock if it is free; `None` if it is not.
-    ///
-    /// # Errors
-    /// As of [`LockHandle::acquire`].
-    pub async fn try_acquire(&self) -> Result<Option<Guard>, Error> {
-        self.lock()?.acquire(Wait::None).await
-    }
-
-    /// Acquires the lock, and waits for up to `time`. `None` if it is still held by others then.
-    ///
-    /// # Errors
-    /// As of [`LockHandle::acquire`].
-    #[doc(alias = "timeout")]
-    pub async fn acquire_within(&self, time: Duration) -> Result<Option<Guard>, Error> {
-        self.lock()?.acquire(Wait::UpTo(time)).await
-    }
-
-    /// Acquires the lock with a wait that is a value. `None` if it is still held by others when the wait is over.
-    ///
-    /// # Errors
-    /// As of [`LockHandle::acquire`].
-    pub async fn acquire_with(&self, wait: Wait) -> Result<Option<Guard>, Error> {
-        self.lock()?.acquire(wait).await
-    }
-
     /// Whether the lock is held at the moment: by a reader or a writer if it is a read-write lock, or any permit of a semaphore.
     ///
     /// # Errors
     /// As of [`LockHandle::acquire`].
     pub async fn is_locked(&self) -> Result<bool, Error> {
-        self.lock()?.is_locked().await
+        let Lock { shared, keys, owner, .. } = self.lock()?;
+        owner.charge(1)?;
+        Ok(shared.queues.store().count_holders(keys, 1).await? > 0)
     }
 
-    /// Takes over the lock from [`Guard::hand_over`], with the token that it returned. See [`Lock::adopt`].
+    /// Takes over the lock that [`Guard::hand_over`] gave up, with the token that it returned. The lease continues, and is
+    /// renewed from now on if the options say so. The fence is a new and larger one.
+    ///
+    /// A token can be adopted once: of several callers with the same token, one gets the lock. If the future is dropped or fails
+    /// without an answer, the token stays valid if the store has not received the request; otherwise the lock is released in the
+    /// background.
+    ///
+    /// A lock of [`Kind::Quorum`] is released if too few replicas know of the new holder after a second, or after half of the
+    /// time that is left.
     ///
     /// # Errors
-    /// As of [`Lock::adopt`]; [`Error::Invalid`] also for a read-write lock or a semaphore, which cannot be handed over.
+    /// [`Error::NotHeld`] if the token does not hold this lock (any more); [`Error::Invalid`] if it is not a token, outside of a tokio
+    /// runtime, or for a read-write lock or a semaphore, which cannot be handed over; [`Error::Unavailable`] if the store or a quorum
+    /// of its replicas cannot be reached.
     pub async fn adopt(&self, token: &str) -> Result<Guard, Error> {
         self.lock()?.adopt(token).await
-    }
-
-    /// What the waiters of this process wait for; `None` if there are none. Sends nothing. See [`Lock::waiting_for`].
-    #[must_use]
-    pub fn waiting_for(&self) -> Option<WaitReason> {
-        self.lock().ok()?.waiting_for()
     }
 
     #[cfg(test)]
@@ -325,68 +354,8 @@ impl LockHandle {
 }
 
 impl LockHandle<MultiLock> {
-    /// Checks the names and the settings now, and not at the first acquire. Sends nothing.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] for names or settings that cannot work; [`Error::Limit`] for a name that is too long, or too many names.
-    pub fn check(&self) -> Result<(), Error> {
-        self.lock().map(drop)
-    }
-
-    /// Acquires all of the locks, however long that takes. Dropping the future stops the wait, and what it may have acquired by
-    /// then is released in the background.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] and [`Error::Limit`] for names or settings that cannot work; otherwise as of [`Lock::acquire`].
-    pub async fn acquire(&self) -> Result<MultiGuard, Error> {
-        self.lock()?.acquire(Wait::Forever).await?.ok_or_else(|| self.gave_up())
-    }
-
-    /// Acquires all of the locks if they are free; `None`, and none of them, if one is not.
-    ///
-    /// # Errors
-    /// As of [`LockHandle::acquire`](LockHandle::<MultiLock>::acquire).
-    pub async fn try_acquire(&self) -> Result<Option<MultiGuard>, Error> {
-        self.lock()?.acquire(Wait::None).await
-    }
-
-    /// Acquires all of the locks, and waits for up to `time`. `None`, and none of them, if others still hold one then.
-    ///
-    /// # Errors
-    /// As of [`LockHandle::acquire`](LockHandle::<MultiLock>::acquire).
-    pub async fn acquire_within(&self, time: Duration) -> Result<Option<MultiGuard>, Error> {
-        self.lock()?.acquire(Wait::UpTo(time)).await
-    }
-
-    /// Acquires all of the locks with a wait that is a value. `None`, and none of them, if others still hold one when it is over.
-    ///
-    /// # Errors
-    /// As of [`LockHandle::acquire`](LockHandle::<MultiLock>::acquire).
-    pub async fn acquire_with(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
-        self.lock()?.acquire(wait).await
-    }
-
-    /// What the waiters of this process wait for; `None` if there are none. Sends nothing. See [`Lock::waiting_for`].
-    #[must_use]
-    pub fn waiting_for(&self) -> Option<WaitReason> {
-        self.lock().ok()?.waiting_for()
-    }
-
     fn lock(&self) -> Result<&MultiLock, Error> {
         self.opened.get_or_init(|| self.open()).as_ref().map_err(Error::clone)
-    }
-}
-
-impl<L> Clone for LockHandle<L> {
-    fn clone(&self) -> Self {
-        Self {
-            locks: self.locks.clone(),
-            name: Arc::clone(&self.name),
-            open: Arc::clone(&self.open),
-            settings: self.settings,
-            class: self.class.clone(),
-            opened: Arc::clone(&self.opened),
-        }
     }
 }
 

@@ -74,15 +74,8 @@ impl Locks {
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn held_locks(&self) -> Result<Vec<HeldLock>, Error> {
         self.owner.charge(1)?;
-        let mut held: Vec<_> = self
-            .shared
-            .queues
-            .store()
-            .inspect(LockSelection::Under(&self.prefix))
-            .await?
-            .into_iter()
-            .map(HeldLock::new)
-            .collect();
+        let found = self.shared.queues.store().inspect(LockSelection::Under(&self.prefix)).await?;
+        let mut held: Vec<_> = found.into_iter().map(HeldLock::new).collect();
         held.sort_unstable_by(|one, other| (one.name(), one.lock_type()).cmp(&(other.name(), other.lock_type())));
         Ok(held)
     }

@@ -303,10 +303,8 @@ impl Lock {
         outcome
     }
 
-    /// What the waiters of this process wait for at the moment: other holders, or the store. `None` if there are no waiters.
-    /// Sends nothing, so it can explain why an [`Lock::acquire`] that is under way takes long.
-    #[must_use]
-    pub fn waiting_for(&self) -> Option<WaitReason> {
+    /// See [`LockHandle::waiting_for`].
+    fn waiting_for(&self) -> Option<WaitReason> {
         self.retry_error.get().map(WaitReason::Store).or_else(|| self.shared.queues.wait_reason(&self.keys))
     }
 
@@ -319,15 +317,6 @@ impl Lock {
         metrics::Labels::of(self.keys.share(), &self.options)
     }
 
-    /// Whether the lock is held at the moment, by any holder.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] if the store cannot be reached.
-    pub async fn is_locked(&self) -> Result<bool, Error> {
-        self.owner.charge(1)?;
-        Ok(self.shared.queues.store().count_holders(&self.keys, 1).await? > 0)
-    }
-
     /// How many permits are free. A lock that is no semaphore has one.
     pub(crate) async fn available(&self) -> Result<u32, Error> {
         let permits = if let LockMode::Permit { of } = self.keys.share() { of.get() } else { 1 };
@@ -335,20 +324,8 @@ impl Lock {
         Ok(permits.saturating_sub(self.shared.queues.store().count_holders(&self.keys, permits).await?))
     }
 
-    /// Takes over the lock that [`Guard::hand_over`] gave up, with the token that it returned. The lease continues, and is
-    /// renewed from now on if the options say so. The fence is a new and larger one.
-    ///
-    /// A token can be adopted once: of several callers with the same token, one gets the lock. If the future is dropped or fails
-    /// without an answer, the token stays valid if the store has not received the request; otherwise the lock is released in the
-    /// background.
-    ///
-    /// A lock of [`Kind::Quorum`] is released if too few replicas know of the new holder after a second, or after half of the
-    /// time that is left.
-    ///
-    /// # Errors
-    /// [`Error::NotHeld`] if the token does not hold this lock (any more); [`Error::Invalid`] if it is not a token, or outside of
-    /// a tokio runtime; [`Error::Unavailable`] if the store or a quorum of its replicas cannot be reached.
-    pub async fn adopt(&self, token: &str) -> Result<Guard, Error> {
+    /// See [`LockHandle::adopt`].
+    async fn adopt(&self, token: &str) -> Result<Guard, Error> {
         self.owner.charge(1)?;
         let guard = acquire::adopt(self, &Token::parse(token)?).await?;
         match &self.member {

@@ -47,18 +47,14 @@ pub struct MultiLock {
 
 impl MultiLock {
     /// Checks the names and the options, and sends nothing.
-    pub(crate) fn open<N: AsRef<str>>(
-        locks: &Locks,
-        names: impl IntoIterator<Item = N>,
-        options: LockOptions,
-    ) -> Result<Self, Error> {
+    pub(super) fn open(locks: &Locks, names: &[String], options: LockOptions) -> Result<Self, Error> {
         if options.kind == Kind::Quorum {
             return Err(Invalid::NotYet { what: "a lock over several names of kind quorum", instead: "use kind simple" }.into());
         }
         let options = ValidatedOptions { among_several: true, ..ValidatedOptions::parse(options, locks.quorum)? };
         let mut opened: Vec<Lock> = Vec::new();
         for name in names {
-            let lock = locks.open_mode(name.as_ref(), LockMode::Alone, options)?;
+            let lock = locks.open_mode(name, LockMode::Alone, options)?;
             let Err(place) = opened.binary_search_by(|other| other.keys.key().cmp(lock.keys.key())) else { continue };
             if opened.len() == MAX_NAMES {
                 return Err(Limit::Count { what: "names of one lock", max: MAX_NAMES as u64 }.into());
@@ -74,20 +70,8 @@ impl MultiLock {
         Ok(Self { locks: opened.into() })
     }
 
-    /// The names, without the prefix, each once and in the order in which they are waited for.
-    #[doc(hidden)]
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.locks.iter().map(Lock::name)
-    }
-
-    /// Acquires all of the locks. `None`, and none of the locks, if others still hold one when `wait` is over.
-    ///
-    /// The future can be dropped at any await, and it retries while the store cannot be reached, as [`Lock::acquire`] does.
-    ///
-    /// # Errors
-    /// As of [`Lock::acquire`].
-    #[doc(hidden)]
-    pub async fn acquire(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
+    /// Acquires all of the locks or none, and otherwise behaves as [`Lock::acquire`] does.
+    pub(super) async fn acquire(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
         let Some((first, others)) = self.locks.split_first() else { return Err(Invalid::NoNames.into()) };
         let (labels, names) = (first.labels(), self.locks.len());
         let (tenant, lock) = (first.owner.label(), first.name());
@@ -102,14 +86,8 @@ impl MultiLock {
     }
 
     /// What the waiters of this process for any of the locks wait for; see [`Lock::waiting_for`].
-    #[must_use]
-    #[doc(hidden)]
-    pub fn waiting_for(&self) -> Option<WaitReason> {
+    pub(super) fn waiting_for(&self) -> Option<WaitReason> {
         self.locks.iter().find_map(Lock::waiting_for)
-    }
-
-    fn keys(locks: &[Lock]) -> Vec<LockKeys> {
-        locks.iter().map(|lock| LockKeys::clone(&lock.keys)).collect()
     }
 }
 
@@ -287,7 +265,7 @@ impl<'a> PendingAcquireAll<'a> {
         let first = locks.first().ok_or(Invalid::NoNames)?.options;
         let pending = |lock| PendingAcquire::new(lock, request.token.clone(), Some(ticket.clone()));
         let remaining = renewed.iter().map(pending).collect::<Result<_, _>>()?;
-        let (keys, runtime) = (MultiLock::keys(locks), runtime()?);
+        let (keys, runtime) = (locks.iter().map(|lock| LockKeys::clone(&lock.keys)).collect(), runtime()?);
         Ok(Self {
             _in_use: TokenInUse::begin(&request.token),
             locks,

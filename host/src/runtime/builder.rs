@@ -35,7 +35,7 @@ pub(crate) const INTERPRETER_POOL: u64 = 256 << 20;
 pub struct RuntimeBuilder {
     pub(crate) store: StoreBuilder,
     /// Used in place of `store` if present.
-    pub(crate) opened_store: Option<Arc<dyn Store>>,
+    opened_store: Option<Arc<dyn Store>>,
     lock_store: Option<StoreChoice>,
     pub(crate) prefix: String,
     holder: Holder,
@@ -50,14 +50,14 @@ pub struct RuntimeBuilder {
     cache_settings: BTreeMap<String, CacheSettings>,
     near_limits: NearLimits,
     caches_in_metrics: Vec<String>,
-    code_cache: CodeCache,
-    compile_limits: CompileLimits,
+    pub(super) code_cache: CodeCache,
+    pub(super) compile_limits: CompileLimits,
     registries: Registries,
     guest_stack: usize,
     reserved_instances: u32,
     pooled_instances: Option<u32>,
     interpreter_pool: u64,
-    unknown_imports: UnknownImports,
+    pub(super) unknown_imports: UnknownImports,
     #[cfg(feature = "http")]
     uses_proxies: bool,
     #[cfg(feature = "http")]
@@ -385,10 +385,6 @@ impl RuntimeBuilder {
     /// The registered components, with their names and limits. [`RuntimeBuilder::fetch_stages`] checks their pins.
     pub fn stages(&self) -> impl Iterator<Item = (&str, &Wasm, &StageLimits)> {
         self.stages.iter().map(|stage| (stage.name.as_str(), &stage.source.wasm, &stage.options.limits))
-    }
-
-    pub(super) fn compiler_settings(&self) -> (&CodeCache, &CompileLimits, UnknownImports) {
-        (&self.code_cache, &self.compile_limits, self.unknown_imports)
     }
 
     /// The settings `encryption` that a configuration has given to caches.

@@ -318,7 +318,8 @@ impl GuestError {
         if let Some(error) = trap.downcast_ref::<PlatformError>() {
             return Self::Platform { guest: guest.to_owned(), error: error.clone() };
         }
-        let (guest, backtrace) = (guest.to_owned(), frames(trap));
+        let guest = guest.to_owned();
+        let backtrace = trap.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::to_string).unwrap_or_default();
         let message = if printed.is_empty() { message(trap) } else { format!("{}; it printed: {printed}", message(trap)) };
         match refusal.filter(|_| !is_unrelated_panic(printed)) {
             Some(MemoryRefusal::Limit(max)) => Self::Memory { guest, max, message, backtrace },
@@ -354,8 +355,4 @@ fn message(trap: &wasmtime::Error) -> String {
         Some(trap) => trap.to_string(),
         None => trap.root_cause().to_string(),
     }
-}
-
-fn frames(trap: &wasmtime::Error) -> String {
-    trap.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::to_string).unwrap_or_default()
 }

@@ -17,7 +17,7 @@ use super::instance::state::{GuestState, Host};
 use super::load::builds::{Builds, Exports};
 use super::load::check::Command;
 use super::load::unknown_imports::UnknownImports;
-use super::load::{accepted, check, linker};
+use super::load::{accepted, check};
 use super::loaded::Loaded;
 use super::run::{ExitStatus, GuestRun};
 use super::{ComponentDigest, ComponentInfo, ComponentSource, Plugins, Tenant};
@@ -65,7 +65,7 @@ impl Exports for Command {
     }
 
     fn link(component: &CompiledComponent, linker: &Linker<Host>, unknown: UnknownImports) -> Result<Self, String> {
-        check::command(component, || linker::link(component, linker, unknown))
+        check::command(component, linker, unknown)
     }
 
     fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {

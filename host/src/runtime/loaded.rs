@@ -1,7 +1,6 @@
 //! What a load leaves for the calls of a guest: its name, its tenant and its code.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tracing::Span;
 
@@ -50,10 +49,5 @@ impl Loaded {
 
     pub(super) fn closed(&self, why: TenantClosed) -> GuestError {
         GuestError::closed(&self.name, why)
-    }
-
-    /// The time limit that a call would get now.
-    pub(super) fn deadline(&self) -> Option<Duration> {
-        self.tenant.call_limits().deadline
     }
 }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use crate::account::Account;
+use crate::error::StageFault;
 
 tokio::task_local! {
     static ACCOUNT: Option<Arc<Account>>;
@@ -22,4 +23,12 @@ pub(super) fn working_for<F: Future>(account: &Arc<Account>, work: F) -> impl Fu
 
 pub(super) fn account() -> Option<Arc<Account>> {
     ACCOUNT.try_with(Clone::clone).ok().flatten()
+}
+
+/// Refuses work for an account that is closed, or has spent its processor time.
+#[inline]
+pub(super) fn check(account: Option<&Account>) -> Result<(), StageFault> {
+    let Some(account) = account else { return Ok(()) };
+    account.check_open().map_err(StageFault::Closed)?;
+    account.check_processor_time().map_err(StageFault::Quota)
 }

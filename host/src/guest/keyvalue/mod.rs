@@ -8,6 +8,7 @@ use wasmtime::component::types::{ComponentItem, Type};
 use wasmtime::component::{Component, Linker, Resource};
 
 use self::draft2::wasi::keyvalue::atomics::CasError;
+use super::cache::ITEM_OVERHEAD;
 use super::call::{Call, Entry};
 use super::convert::Failure;
 use super::grant::Grant;
@@ -125,43 +126,13 @@ mod draft2 {
 
 /// What both drafts have in common.
 impl BellwetherCtxView<'_> {
-    fn open_bucket(&mut self, name: &str) -> Result<Resource<BucketEntry>, Failure> {
-        let name = if name.is_empty() { DEFAULT } else { name };
-        self.ctx.check_grant(|grant| grant.cache(name))?;
-        let reserved = self.reserve(1)?;
-        let bucket = Bucket(self.ctx.caches.bucket(name)?);
-        self.insert(bucket, reserved)
-    }
-
-    async fn get_value(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<Option<Vec<u8>>, Failure> {
-        let call = Call::begin(&mut self.caller(), this, key.len())?;
-        let answers = call.perform(|bucket| async move { contract::get(&bucket.0, &[key], GetOptions::default()).await }).await?;
-        Ok(contract::only_value(answers)?.as_ref().map(plain).transpose()?)
-    }
-
-    async fn set_value(&mut self, this: &Resource<BucketEntry>, key: String, value: Vec<u8>) -> Result<(), Failure> {
-        let call = Call::begin(&mut self.caller(), this, key.len() + value.len())?;
-        call.perform(|bucket| async move { bucket.0.set_bytes(&key, &value, None).await }).await
-    }
-
-    async fn delete_value(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<(), Failure> {
-        let call = Call::begin(&mut self.caller(), this, key.len())?;
-        call.perform(|bucket| async move { bucket.0.delete(&key).await.map(drop) }).await
-    }
-
-    async fn value_exists(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<bool, Failure> {
-        let call = Call::begin(&mut self.caller(), this, key.len())?;
-        call.perform(|bucket| async move { bucket.0.exists(&key).await }).await
-    }
-
-    async fn keys_after(&mut self, this: &Resource<BucketEntry>, after: Option<u64>) -> Result<KeyPage, Failure> {
-        let call = Call::begin(&mut self.caller(), this, 0)?;
-        call.perform(|bucket| async move { bucket.0.keys_after(after).await }).await
+    /// Begins a call whose arguments have this many bytes.
+    fn begin(&mut self, this: &Resource<BucketEntry>, bytes: usize) -> Result<Call<Bucket>, Failure> {
+        Call::begin(&mut self.caller(), this, bytes)
     }
 
     async fn increment_value(&mut self, this: &Resource<BucketEntry>, key: String, by: i64) -> Result<i64, Failure> {
-        let call = Call::begin(&mut self.caller(), this, key.len())?;
-        call.perform(|bucket| async move { bucket.0.increment_in_store(&key, by).await }).await
+        self.begin(this, key.len())?.perform(|bucket| async move { bucket.0.increment_in_store(&key, by).await }).await
     }
 
     async fn get_values(
@@ -169,7 +140,7 @@ impl BellwetherCtxView<'_> {
         this: &Resource<BucketEntry>,
         keys: Vec<String>,
     ) -> Result<Vec<(String, Option<Vec<u8>>)>, Failure> {
-        let call = Call::begin(&mut self.caller(), this, sizes(keys.iter().map(String::len)))?;
+        let call = self.begin(this, sizes(keys.iter().map(String::len)))?;
         let read = call.perform(|bucket| async move {
             let values = contract::get(&bucket.0, &keys, GetOptions::default()).await?;
             Ok((keys, values))
@@ -179,30 +150,6 @@ impl BellwetherCtxView<'_> {
         Ok(pairs
             .map(|(key, value)| Ok((key, value?.deliver().into_value().as_ref().map(plain).transpose()?)))
             .collect::<Result<_, Error>>()?)
-    }
-
-    async fn set_values(&mut self, this: &Resource<BucketEntry>, values: Vec<(String, Vec<u8>)>) -> Result<(), Failure> {
-        let call = Call::begin(&mut self.caller(), this, sizes(values.iter().map(|(key, value)| key.len() + value.len())))?;
-        let values: Vec<_> = values.into_iter().map(|(key, value)| (key, Bytes::from(cbor::wrap_bytes(&value)))).collect();
-        call.perform(|bucket| async move { contract::set(&bucket.0, values, None, WriteOptions::default()).await.map(drop) })
-            .await
-    }
-
-    async fn delete_values(&mut self, this: &Resource<BucketEntry>, keys: Vec<String>) -> Result<(), Failure> {
-        let call = Call::begin(&mut self.caller(), this, sizes(keys.iter().map(String::len)))?;
-        call.perform(|bucket| async move { bucket.0.delete_many(&keys, None).await.map(drop) }).await
-    }
-
-    /// Reads a value that is to be replaced.
-    async fn begin_cas(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<Resource<CasEntry>, Failure> {
-        let reserved = self.reserve(1)?;
-        let call = Call::begin(&mut self.caller(), this, key.len())?;
-        let cas = call.perform(|bucket| async move {
-            let bucket = bucket.0.clone();
-            Ok(Cas { seen: bucket.stored_bytes(&key).await?, bucket, key })
-        });
-        let cas = cas.await?;
-        self.insert(cas, reserved)
     }
 
     /// Replaces a value. If it has changed, returns a handle for the next attempt.
@@ -225,7 +172,11 @@ macro_rules! host {
     ($draft:ident, $cursor:ty) => {
         impl $draft::wasi::keyvalue::store::Host for BellwetherCtxView<'_> {
             async fn open(&mut self, identifier: String) -> Result<Resource<BucketEntry>, Failure> {
-                self.open_bucket(&identifier)
+                let name = if identifier.is_empty() { DEFAULT } else { &identifier };
+                self.ctx.check_grant(|grant| grant.cache(name))?;
+                let reserved = self.reserve(1)?;
+                let bucket = Bucket(self.ctx.caches.bucket(name)?);
+                self.insert(bucket, reserved)
             }
 
             fn convert_error(&mut self, failure: Failure) -> wasmtime::Result<$draft::wasi::keyvalue::store::Error> {
@@ -251,29 +202,38 @@ macro_rules! host {
             }
 
             async fn set_many(&mut self, bucket: Resource<BucketEntry>, values: Vec<(String, Vec<u8>)>) -> Result<(), Failure> {
-                self.set_values(&bucket, values).await
+                let call = self.begin(&bucket, sizes(values.iter().map(|(key, value)| key.len() + value.len())))?;
+                let values: Vec<_> =
+                    values.into_iter().map(|(key, value)| (key, Bytes::from(cbor::wrap_bytes(&value)))).collect();
+                let written =
+                    call.perform(|bucket| async move { contract::set(&bucket.0, values, None, WriteOptions::default()).await });
+                written.await.map(drop)
             }
 
             async fn delete_many(&mut self, bucket: Resource<BucketEntry>, keys: Vec<String>) -> Result<(), Failure> {
-                self.delete_values(&bucket, keys).await
+                let call = self.begin(&bucket, sizes(keys.iter().map(String::len)))?;
+                call.perform(|bucket| async move { bucket.0.delete_many(&keys, None).await.map(drop) }).await
             }
         }
 
         impl $draft::wasi::keyvalue::store::HostBucket for BellwetherCtxView<'_> {
             async fn get(&mut self, this: Resource<BucketEntry>, key: String) -> Result<Option<Vec<u8>>, Failure> {
-                self.get_value(&this, key).await
+                let call = self.begin(&this, key.len())?;
+                let answers = call.perform(|bucket| async move { contract::get(&bucket.0, &[key], GetOptions::default()).await });
+                Ok(contract::only_value(answers.await?)?.as_ref().map(plain).transpose()?)
             }
 
             async fn set(&mut self, this: Resource<BucketEntry>, key: String, value: Vec<u8>) -> Result<(), Failure> {
-                self.set_value(&this, key, value).await
+                let call = self.begin(&this, key.len() + value.len())?;
+                call.perform(|bucket| async move { bucket.0.set_bytes(&key, &value, None).await }).await
             }
 
             async fn delete(&mut self, this: Resource<BucketEntry>, key: String) -> Result<(), Failure> {
-                self.delete_value(&this, key).await
+                self.begin(&this, key.len())?.perform(|bucket| async move { bucket.0.delete(&key).await.map(drop) }).await
             }
 
             async fn exists(&mut self, this: Resource<BucketEntry>, key: String) -> Result<bool, Failure> {
-                self.value_exists(&this, key).await
+                self.begin(&this, key.len())?.perform(|bucket| async move { bucket.0.exists(&key).await }).await
             }
 
             async fn list_keys(
@@ -282,7 +242,8 @@ macro_rules! host {
                 cursor: Option<$cursor>,
             ) -> Result<$draft::wasi::keyvalue::store::KeyResponse, Failure> {
                 let after = cursor.map(Cursor::place).transpose()?;
-                let KeyPage { keys, next } = self.keys_after(&this, after).await?;
+                let call = self.begin(&this, 0)?;
+                let KeyPage { keys, next } = call.perform(|bucket| async move { bucket.0.keys_after(after).await }).await?;
                 Ok($draft::wasi::keyvalue::store::KeyResponse { keys, cursor: next.map(Cursor::of) })
             }
 
@@ -324,7 +285,13 @@ impl draft2::wasi::keyvalue::atomics::Host for BellwetherCtxView<'_> {
 
 impl draft2::wasi::keyvalue::atomics::HostCas for BellwetherCtxView<'_> {
     async fn new(&mut self, bucket: Resource<BucketEntry>, key: String) -> Result<Resource<CasEntry>, Failure> {
-        self.begin_cas(&bucket, key).await
+        let reserved = self.reserve(1)?;
+        let cas = self.begin(&bucket, key.len())?.perform(|bucket| async move {
+            let bucket = bucket.0.clone();
+            Ok(Cas { seen: bucket.stored_bytes(&key).await?, bucket, key })
+        });
+        let cas = cas.await?;
+        self.insert(cas, reserved)
     }
 
     async fn current(&mut self, this: Resource<CasEntry>) -> Result<Option<Vec<u8>>, Failure> {
@@ -361,9 +328,6 @@ impl Cursor for String {
         self.parse().map_err(|_| Invalid::Cursor)
     }
 }
-
-/// What an item of a list counts for in addition to its bytes.
-const ITEM_OVERHEAD: usize = 48;
 
 fn sizes(items: impl Iterator<Item = usize>) -> usize {
     items.map(|size| size.saturating_add(ITEM_OVERHEAD)).fold(0, usize::saturating_add)

@@ -52,7 +52,7 @@ use super::instance::pool::Pool;
 use super::instance::state::Host;
 use super::load::builds::{Builds, Exports};
 use super::load::unknown_imports::UnknownImports;
-use super::load::{accepted, check, linker};
+use super::load::{accepted, check};
 use super::loaded::Loaded;
 use super::run::GuestRun;
 use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant};
@@ -154,7 +154,7 @@ impl Exports for ProxyPre<Host> {
     }
 
     fn link(component: &CompiledComponent, linker: &Linker<Host>, unknown: UnknownImports) -> Result<Self, String> {
-        handler(component, || linker::link(component, linker, unknown))
+        handler(component, || check::link(component, linker, unknown))
     }
 
     fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {

@@ -60,7 +60,7 @@ impl GuestState {
     ) -> Result<Store<Host>, GuestError> {
         let limits = policy.get_call_limits();
         let printed = OutputQuota::new(limits.output);
-        let live = Arc::clone(tenant.live_policy());
+        let live = Arc::clone(&tenant.live_policy);
         let mut wasi = wasi(name, run, outputs, &printed, &policy)?;
         let network = if tenant.runtime.allows_sockets {
             NetworkAccess::grant(&live, &policy, &mut wasi)
@@ -69,7 +69,7 @@ impl GuestState {
         };
         let system_access = SystemAccess::of(&live, &policy, &network);
         #[cfg(feature = "http")]
-        let outgoing = crate::runtime::http::Outgoing::new(tenant, name, &live);
+        let outgoing = crate::runtime::http::Outgoing::new(tenant, name);
         let has_descriptors = policy.grant.network || !policy.hosts.is_empty() || !policy.grant.directories.is_empty();
         let GuestPolicy { grant, config, .. } = policy;
         let mut table = ResourceTable::new();
@@ -169,7 +169,7 @@ impl GuestState {
 
     /// The last error that the guest got from a lock or a cache.
     pub(crate) fn last_error(&self) -> Option<&Error> {
-        self.bellwether.last_error()
+        self.bellwether.last_error.as_ref()
     }
 
     /// The guest's lookups of names.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::source::Wasm;
 use super::unknown_imports::UnknownImports;
-use crate::component_info::{CONTRACT_VERSION, ComponentInfo, ComponentKind, Language, is_stage, version_numbers};
+use crate::component_info::{CONTRACT_VERSION, ComponentInfo, ComponentKind, Language, NAMESPACE, is_stage, version_numbers};
 use crate::error::{Error, Invalid};
 use crate::guest::{INTERFACES, PACKAGES};
 use crate::runtime::wasi;
@@ -16,9 +16,6 @@ const RUN: &str = "wasi:cli/run@0.3.0";
 
 /// What [`cannot_wait`] calls the exports of a plugin.
 pub(crate) const SYNCHRONOUS_EXPORTS: &str = "its synchronous exports";
-
-/// The start of the names of bellwether's packages.
-const NAMESPACE: &str = "bellwether:";
 
 /// What programs and HTTP handlers can import besides [`PACKAGES`]: packages, their versions and their interfaces. A version that ends
 /// with a dot stands for all its patches. The linker in `linker.rs` has the same. Plugins can also import what their platform adds.
@@ -111,21 +108,19 @@ pub(crate) fn of_program(info: &ComponentInfo, unknown: UnknownImports) -> Optio
 
 /// Why no platform can load a plugin.
 fn of_plugin(info: &ComponentInfo) -> Option<String> {
-    let incompatible = needed_imports(info).find(|name| own_package(name).is_some() && compatible_version(name).is_none());
-    incompatible
-        .and_then(other_version)
-        .or_else(|| waiting_import(info, SYNCHRONOUS_EXPORTS).filter(|_| !info.may_export_async()))
+    let incompatible = info.needed_imports().find(|name| own_package(name).is_some() && compatible_version(name).is_none());
+    incompatible.and_then(other_version).or_else(|| waiting_import(info, SYNCHRONOUS_EXPORTS).filter(|_| !info.may_export_async))
 }
 
 /// The text for the first import that synchronous `exports` cannot call.
 fn waiting_import(info: &ComponentInfo, exports: &str) -> Option<String> {
-    let mut imports = info.all_imports().iter().filter(|import| !is_of_standard_library(&import.name));
+    let mut imports = info.imports.iter().filter(|import| !is_of_standard_library(&import.name));
     imports.find_map(|import| Some(cannot_wait(&import.name, import.content.as_ref()?.asynchronous.as_deref()?, exports)))
 }
 
 /// The text for a component with imports that the linker does not have.
 pub(crate) fn unknown_imports(info: &ComponentInfo, treatment: UnknownImports) -> Option<String> {
-    let unknown: Vec<_> = needed_imports(info).filter(|name| !is_accepted(name)).collect();
+    let unknown: Vec<_> = info.needed_imports().filter(|name| !is_accepted(name)).collect();
     if let Some(text) = unknown.iter().find_map(|name| other_version(name)) {
         return Some(text);
     }
@@ -138,12 +133,6 @@ pub(crate) fn unknown_imports(info: &ComponentInfo, treatment: UnknownImports) -
         }
         _ => Some(format!("{text}. If it never calls them, set `trap_unknown_imports` or give --trap-unknown-imports")),
     }
-}
-
-/// What consists only of types need not be in the linker.
-fn needed_imports(info: &ComponentInfo) -> impl Iterator<Item = &str> {
-    let needed = info.all_imports().iter().filter(|import| import.content.as_ref().is_some_and(|content| content.needs_host));
-    needed.map(|import| import.name.as_str())
 }
 
 /// The package of an import, if it is one of [`PACKAGES`].

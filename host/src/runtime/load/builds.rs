@@ -1,7 +1,7 @@
 //! Loads and replaces the builds of programs, plugins and HTTP handlers. A build has to start once before it serves.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -24,6 +24,7 @@ use crate::runtime::instance::state::{CloneState, Host};
 use crate::runtime::loaded::Loaded;
 use crate::runtime::run::GuestRun;
 use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
+use crate::util::lock;
 
 /// How long a trial start can take if the policy has no deadline.
 const LONGEST_START: Duration = Duration::from_secs(30);
@@ -75,22 +76,15 @@ impl<E: Exports> Builds<E> {
         let has_trial_start = wasm.has_trial_start;
         let (name, build) = compile::<E>(tenant, imports.clone(), wasm).await?;
         let loaded = Loaded::new(tenant.clone(), E::KIND, &name);
-        if !has_trial_start {
-            return Ok(Self::new(loaded, imports, build));
-        }
         let state = imports.as_ref().and_then(|imports| imports.state.as_ref());
-        match try_start(&loaded, GuestRun::default(), &build, state).await {
-            // No working build is at stake, and calls report the obstacle for as long as it lasts.
-            Ok(()) | Err(Failure::Untried(_)) => Ok(Self::new(loaded, imports, build)),
-            Err(Failure::Tried(why)) => Err(refusal(tenant, name, why)),
+        // An untried build is loaded. No working build is at stake, and calls report the obstacle for as long as it lasts.
+        if has_trial_start && let Err(Failure::Tried(why)) = try_start(&loaded, GuestRun::default(), &build, state).await {
+            return Err(refusal(tenant, name, why));
         }
-    }
-
-    fn new(loaded: Loaded, imports: Option<PlatformLinkers>, build: Arc<Build<E>>) -> (Loaded, Arc<Self>) {
         let (digest, present) = (Mutex::new(build.code.digest), Replaceable::new(Some(build)));
         loaded.account().hold(&present);
         let (replacements, replacing) = Default::default();
-        (loaded, Arc::new(Self { imports, present, digest, replacements, replacing }))
+        Ok((loaded, Arc::new(Self { imports, present, digest, replacements, replacing })))
     }
 
     pub(crate) fn present(&self, loaded: &Loaded) -> Result<Arc<Build<E>>, GuestError> {
@@ -121,7 +115,7 @@ impl<E: Exports> Builds<E> {
     }
 
     pub(crate) fn digest(&self) -> ComponentDigest {
-        *self.digest.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.digest)
     }
 
     /// The trial start has the arguments and the environment of `settings`, and none of their streams.
@@ -129,19 +123,12 @@ impl<E: Exports> Builds<E> {
         let _in_order = self.replacing.lock().await;
         let has_trial_start = wasm.has_trial_start;
         let (name, build) = compile::<E>(&loaded.tenant, self.imports.clone(), wasm).await?;
-        if !has_trial_start {
-            return self.put(loaded, build);
+        let run = GuestRun { args: settings.args.clone(), env: settings.env.clone(), ..GuestRun::default() };
+        if has_trial_start {
+            let started = try_start(loaded, run, &build, self.platform_state()).await;
+            started.map_err(|(Failure::Untried(why) | Failure::Tried(why))| refusal(&loaded.tenant, name, why))?;
         }
-        let GuestRun { stdin, stdout, stderr, .. } = GuestRun::default();
-        let run = settings.clone().stdin(stdin).stdout(stdout).stderr(stderr);
-        match try_start(loaded, run, &build, self.platform_state()).await {
-            Ok(()) => self.put(loaded, build),
-            Err(Failure::Untried(why) | Failure::Tried(why)) => Err(refusal(&loaded.tenant, name, why)),
-        }
-    }
-
-    fn put(&self, loaded: &Loaded, build: Arc<Build<E>>) -> Result<(), Error> {
-        let (new, mut digest) = (build.code.digest, self.digest.lock().unwrap_or_else(PoisonError::into_inner));
+        let (new, mut digest) = (build.code.digest, lock(&self.digest));
         if !self.present.replace(Some(build)) {
             return Err(loaded.account().why_closed().into());
         }
@@ -172,7 +159,7 @@ async fn try_start<E: Exports>(
     // One at a time, so that a tenant's uploads cannot take all room for instances. A load inside a call may be inside such a start.
     let _one = if CallContext::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
-    let deadline = loaded.deadline();
+    let deadline = loaded.tenant.call_limits().deadline;
     let timeout = deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE));
     let origin = Origin::TrialStart { timeout, processor_time: deadline };
     let mut call = loaded.admit(origin, Route::default()).await.map_err(|why| Failure::Tried(why.error))?;

@@ -1,11 +1,11 @@
 //! Checks whether a component can run here, and finds its entry point.
 
-use wasmtime::Engine;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime_wasi::{p2, p3};
 
 use super::accepted;
+use super::unknown_imports::{UnknownImports, define_as_traps};
 use crate::engine::CompiledComponent;
 use crate::guest::keyvalue;
 use crate::runtime::instance::state::Host;
@@ -19,16 +19,32 @@ pub(crate) enum Command {
 }
 
 /// Finds the entry point of a component. An error says why it cannot be run, and what to do.
-pub(crate) fn command(
+pub(crate) fn command(component: &CompiledComponent, linker: &Linker<Host>, unknown: UnknownImports) -> Result<Command, String> {
+    let ty = component.component_type();
+    let exports: Vec<&str> = ty.exports(component.engine()).map(|(name, _)| name).collect();
+    let command = if exports.iter().any(|name| name.starts_with("wasi:cli/run@0.3.")) {
+        p3::bindings::CommandPre::new(link(component, linker, unknown)?).map(Command::P3)
+    } else if let Some(run) = exports.iter().find(|name| name.starts_with("wasi:cli/run@0.2.")) {
+        refuse_async_imports(component, &format!("its synchronous `{run}`"))?;
+        p2::bindings::CommandPre::new(link(component, linker, unknown)?).map(Command::P2)
+    } else {
+        return Err(accepted::without_run(&exports, None));
+    };
+    command.map_err(|why| format!("exports a `run` whose type differs from that of `wasi:cli`: {why:#}"))
+}
+
+/// Links a program or an HTTP handler, whose unknown imports can become traps.
+pub(crate) fn link(
     component: &CompiledComponent,
-    link: impl FnOnce() -> Result<InstancePre<Host>, String>,
-) -> Result<Command, String> {
-    let engine = component.engine();
-    let run = Run::of(component, engine)?;
-    if let Run::P2(name) = &run {
-        refuse_async_imports(component, engine, &format!("its synchronous `{name}`"))?;
+    linker: &Linker<Host>,
+    unknown: UnknownImports,
+) -> Result<InstancePre<Host>, String> {
+    if unknown == UnknownImports::Refuse {
+        return linked(component, linker);
     }
-    run.command(link()?)
+    let mut linker = linker.clone();
+    define_as_traps(&mut linker, component).map_err(|why| format!("has imports that cannot be linked to traps: {why:#}"))?;
+    linked(component, &linker)
 }
 
 /// Links a component. An error says which import is missing, and what to do.
@@ -56,40 +72,12 @@ pub(crate) fn refuse_calls_that_trap(component: &Component) -> Result<(), String
         ComponentItem::ComponentInstance(instance) => instance.exports(engine).any(|(_, item)| is_async(item.ty)),
         item => is_async(item),
     });
-    if any_async { Ok(()) } else { refuse_async_imports(component, engine, accepted::SYNCHRONOUS_EXPORTS) }
-}
-
-/// The export by which a component is run.
-enum Run {
-    P3,
-    P2(String),
-}
-
-impl Run {
-    fn of(component: &Component, engine: &Engine) -> Result<Self, String> {
-        let ty = component.component_type();
-        let exports: Vec<&str> = ty.exports(engine).map(|(name, _)| name).collect();
-        if exports.iter().any(|name| name.starts_with("wasi:cli/run@0.3.")) {
-            return Ok(Self::P3);
-        }
-        if let Some(name) = exports.iter().find(|name| name.starts_with("wasi:cli/run@0.2.")) {
-            return Ok(Self::P2((*name).to_owned()));
-        }
-        Err(accepted::without_run(&exports, None))
-    }
-
-    fn command(self, instance: InstancePre<Host>) -> Result<Command, String> {
-        match self {
-            Self::P3 => p3::bindings::CommandPre::new(instance).map(Command::P3),
-            Self::P2(_) => p2::bindings::CommandPre::new(instance).map(Command::P2),
-        }
-        .map_err(|why| format!("exports a `run` whose type differs from that of `wasi:cli`: {why:#}"))
-    }
+    if any_async { Ok(()) } else { refuse_async_imports(component, accepted::SYNCHRONOUS_EXPORTS) }
 }
 
 /// Refuses a component with synchronous exports that imports asynchronous functions. It would trap when it waits for one.
-fn refuse_async_imports(component: &Component, engine: &Engine, exports: &str) -> Result<(), String> {
-    let ty = component.component_type();
+fn refuse_async_imports(component: &Component, exports: &str) -> Result<(), String> {
+    let (engine, ty) = (component.engine(), component.component_type());
     for (import, item) in ty.imports(engine).filter(|(import, _)| !accepted::is_of_standard_library(import)) {
         let ComponentItem::ComponentInstance(instance) = item.ty else { continue };
         for (function, item) in instance.exports(engine) {

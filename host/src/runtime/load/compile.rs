@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 use super::check::Command;
 use super::code::Code;
 use super::pooled_code::PoolSizes;
-use super::unknown_imports::UnknownImports;
 use crate::component_info::{ComponentInfo, ComponentKind};
 use crate::engine::{CompiledComponent, GUEST_STACK, Target, needs_trial};
 use crate::error::{Error, Invalid};
-use crate::runtime::{CodeCache, CompileLimits, RuntimeBuilder, Wasm};
+use crate::runtime::{RuntimeBuilder, Wasm};
 use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits};
 
 /// Compiles guests and stages for the code cache of a [`RuntimeBuilder`]: see [`RuntimeBuilder::compiler`].
@@ -39,24 +38,20 @@ impl RuntimeBuilder {
     /// # Errors
     /// [`Invalid::Config`] without a code cache that can be used.
     pub fn compiler(&self) -> Result<Compiler, Error> {
-        let (code_cache, limits, unknown_imports) = self.compiler_settings();
-        Compiler::new(code_cache, limits.clone(), unknown_imports)
-    }
-}
-
-impl Compiler {
-    fn new(code_cache: &CodeCache, limits: CompileLimits, unknown_imports: UnknownImports) -> Result<Self, Error> {
+        let (code_cache, limits) = (&self.code_cache, &self.compile_limits);
         let target = Target::Guest { stack: GUEST_STACK, proposals: limits.proposals() };
-        let guests = Code::new(target, code_cache, limits.clone(), PoolSizes::default(), unknown_imports)?;
+        let guests = Code::new(target, code_cache, limits.clone(), PoolSizes::default(), self.unknown_imports)?;
         if guests.cache().is_none() {
             let why = "is off or cannot be written, so no code could be kept: name a directory for it".to_owned();
             return Err(Invalid::Config { what: "the code cache".to_owned(), why }.into());
         }
         let options = StageEngineOptions { code_cache: code_cache.clone(), ..StageEngineOptions::default() };
-        let stages = StageEngine::new(&options)?.with_compile_limits(limits);
-        Ok(Self { guests, stages })
+        let stages = StageEngine::new(&options)?.with_compile_limits(limits.clone());
+        Ok(Compiler { guests, stages })
     }
+}
 
+impl Compiler {
     /// Compiles a guest, a handler, a plugin or a stage, and checks it as far as that is possible without its platform. This blocks the thread.
     ///
     /// # Errors

@@ -3,12 +3,9 @@
 use std::sync::Arc;
 
 use wasmtime::Engine;
-use wasmtime::component::{InstancePre, Linker};
+use wasmtime::component::Linker;
 
-use super::check;
 use super::pooled_code::PerPool;
-use super::unknown_imports::{UnknownImports, define_as_traps};
-use crate::engine::CompiledComponent;
 use crate::runtime::instance::state::{CloneState, Host};
 use crate::runtime::wasi;
 
@@ -46,20 +43,6 @@ impl Linkers {
         linker.allow_shadowing(false);
         Ok(completed(linker))
     }
-}
-
-/// Links a program or an HTTP handler. An error says which import is missing, and what to do.
-pub(crate) fn link(
-    component: &CompiledComponent,
-    linker: &Linker<Host>,
-    unknown: UnknownImports,
-) -> Result<InstancePre<Host>, String> {
-    if unknown == UnknownImports::Refuse {
-        return check::linked(component, linker);
-    }
-    let mut linker = linker.clone();
-    define_as_traps(&mut linker, component).map_err(|why| format!("has imports that cannot be linked to traps: {why:#}"))?;
-    check::linked(component, &linker)
 }
 
 /// Adds the interfaces that a platform may define itself, where it has not.

@@ -90,35 +90,16 @@ impl fmt::Debug for Wasm {
     }
 }
 
-impl From<&Path> for Wasm {
-    fn from(path: &Path) -> Self {
-        Self::File(path.to_owned())
-    }
+macro_rules! from_paths {
+    ($($path:ty),*) => {$(
+        impl From<$path> for Wasm {
+            fn from(path: $path) -> Self {
+                Self::File(path.into())
+            }
+        }
+    )*};
 }
-
-impl From<PathBuf> for Wasm {
-    fn from(path: PathBuf) -> Self {
-        Self::File(path)
-    }
-}
-
-impl From<&PathBuf> for Wasm {
-    fn from(path: &PathBuf) -> Self {
-        Self::File(path.clone())
-    }
-}
-
-impl From<&str> for Wasm {
-    fn from(path: &str) -> Self {
-        Self::File(path.into())
-    }
-}
-
-impl From<String> for Wasm {
-    fn from(path: String) -> Self {
-        Self::File(path.into())
-    }
-}
+from_paths!(&Path, PathBuf, &PathBuf, &str, String);
 
 impl From<&Reference> for Wasm {
     fn from(reference: &Reference) -> Self {

@@ -1,13 +1,14 @@
 //! The stages of a runtime that are components: how they are loaded, and replaced while caches use them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::load::loader::{CodeKey, Loader, OwnTurns};
-use super::{CodeCache, CompileLimits, ComponentDigest, ComponentSource, Runtime, Tenant};
+use super::{CodeCache, CompileLimits, ComponentDigest, ComponentSource, Runtime};
 use crate::account::Account;
 use crate::error::{Error, Invalid, StageKind};
 use crate::stage::Stages;
 use crate::stage::component::{LoadedSettings, StageComponent, StageEngine, StageEngineOptions, StageSettings};
+use crate::util::lock;
 
 mod options;
 mod prepared;
@@ -121,24 +122,16 @@ impl LoadedStages {
     }
 
     fn stages(&self) -> MutexGuard<'_, Vec<LoadedStage>> {
-        self.0.stages.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.stages)
     }
 
     fn engine(&self) -> Result<StageEngine, Error> {
-        let mut engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut engine = lock(&self.0.engine);
         if let Some(engine) = &*engine {
             return Ok(engine.clone());
         }
         let options = StageEngineOptions { code_cache: self.0.code_cache.clone(), ..StageEngineOptions::default() };
         Ok(engine.insert(StageEngine::new(&options)?.with_compile_limits(self.0.compile_limits.clone())).clone())
-    }
-}
-
-impl Tenant {
-    /// Loads a stage on this tenant's account, without registering it.
-    async fn load_own_stage(&self, name: &str, source: ComponentSource, options: StageOptions) -> Result<LoadedStage, Error> {
-        let (stage, owner) = (Stage { name: name.to_owned(), source, options }, Arc::clone(&self.state.account));
-        self.while_loading(self.runtime.stages.load_one(&self.runtime.loader, &self.state.loading, stage, Some(owner))).await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::{LoadedStage, StageOptions, position, register};
+use super::{LoadedStage, Stage, StageOptions, position, register};
 use crate::account::{Account, Holding};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid};
@@ -83,16 +83,17 @@ impl Tenant {
         own.map_or_else(|| self.runtime.stages.digest(name), |stage| stage.component.digest())
     }
 
-    async fn load_stage(&self, name: &str, wasm: ComponentSource, options: StageOptions) -> Result<LoadedStage, Error> {
-        self.load_own_stage(name, wasm, options).await.map_err(|error| name_tenant(error, self.id()))
+    /// Loads a stage on this tenant's account, without registering it.
+    async fn load_stage(&self, name: &str, source: ComponentSource, options: StageOptions) -> Result<LoadedStage, Error> {
+        let (stage, owner) = (Stage { name: name.to_owned(), source, options }, Arc::clone(&self.state.account));
+        let load = self.runtime.stages.load_one(&self.runtime.loader, &self.state.loading, stage, Some(owner));
+        self.while_loading(load).await.map_err(|error| name_tenant(error, self.id()))
     }
 }
 
 /// The caches of a tenant, with the stages that it has at the moment.
 pub(crate) struct TenantStages {
     account: Arc<Account>,
-    /// What the `for_tenant` of stages gets.
-    name: Box<str>,
     own: Arc<Mutex<Own>>,
     changes: Arc<Changes>,
     /// Loads can overtake each other, and replacements must not.
@@ -115,16 +116,11 @@ impl Own {
 }
 
 impl TenantStages {
-    pub(crate) fn new(platform: &Caches, name: &str, account: &Arc<Account>, changes: &Arc<Changes>) -> Self {
-        let own = Arc::new(Mutex::new(Own { platform: platform.with_account(name, account), stages: Vec::new(), caches: None }));
+    pub(crate) fn new(platform: &Caches, account: &Arc<Account>, changes: &Arc<Changes>) -> Self {
+        let platform = platform.with_account(account.id(), account);
+        let own = Arc::new(Mutex::new(Own { platform, stages: Vec::new(), caches: None }));
         account.hold(&own);
-        Self {
-            account: Arc::clone(account),
-            name: name.into(),
-            own,
-            changes: Arc::clone(changes),
-            replacing: tokio::sync::Mutex::default(),
-        }
+        Self { account: Arc::clone(account), own, changes: Arc::clone(changes), replacing: tokio::sync::Mutex::default() }
     }
 
     pub(crate) fn caches(&self) -> Caches {
@@ -134,7 +130,7 @@ impl TenantStages {
 
     /// Takes over the platform's stages after some were added. Its instances stay, because they have done without these.
     pub(super) fn follow_platform(&self, stages: &Stages) {
-        let stages = stages.clone().for_account(&self.name, &self.account);
+        let stages = stages.clone().for_account(self.account.id(), &self.account);
         let followed = self.with_own(|own| {
             *own = Own::new(own.platform.with_own_stages(stages, &[]), own.stages.clone())?;
             Ok(())

@@ -56,10 +56,10 @@ const PENDING_FILLS: Duration = Duration::from_secs(1);
 /// ```
 #[derive(Clone)]
 pub struct Tenant {
-    pub(crate) runtime: Arc<Inner>,
+    pub(super) runtime: Arc<Inner>,
     pub(super) state: Arc<TenantState>,
     /// That of the guests which this handle loads.
-    live_policy: Arc<LivePolicy>,
+    pub(super) live_policy: Arc<LivePolicy>,
 }
 
 /// The runtime lists this part, so it must not keep the runtime alive.
@@ -182,7 +182,7 @@ impl Tenant {
         let own_caches = policy.own_caches(&caches, prefix.clone());
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
-            stages: TenantStages::new(&own_caches, account.id(), &account, &changes),
+            stages: TenantStages::new(&own_caches, &account, &changes),
             calls: Turns::new(policy.tenant_quotas.calls),
             changes,
             #[cfg(feature = "http")]
@@ -342,11 +342,6 @@ impl Tenant {
     /// The limits of that policy, for callers that need not keep it.
     pub(super) fn call_limits(&self) -> super::CallLimits {
         crate::guest::PolicySource::limits(&*self.live_policy)
-    }
-
-    /// The policy that its instances follow.
-    pub(super) fn live_policy(&self) -> &Arc<LivePolicy> {
-        &self.live_policy
     }
 
     /// The start of its keys in the store, including the runtime's prefix.

@@ -25,13 +25,7 @@ fn work<'a, T: Send + 'static>(large: bool, job: impl FnOnce() -> Result<T, Stag
         Ok(runtime) if large => MaybeReady::later(async move {
             let account = binding::account();
             // The check follows the wait, during which the jobs before this one may spend the quota.
-            let job = move || {
-                if let Some(account) = account {
-                    account.check_open().map_err(StageFault::Closed)?;
-                    account.check_processor_time().map_err(StageFault::Quota)?;
-                }
-                job()
-            };
+            let job = move || binding::check(account.as_deref()).and_then(|()| job());
             run_large(&runtime, job).await.unwrap_or_else(|why| Err(StageFault::Refused(format!("it was cut off: {why}"))))
         }),
         _ => MaybeReady::done(job()),

@@ -13,7 +13,7 @@ use super::pool::{Lease, Pool};
 use crate::account::Account;
 use crate::error::StageFault;
 use crate::spans::{self, step_span};
-use crate::stage::MaybeReady;
+use crate::stage::{MaybeReady, binding};
 
 /// The largest input, in bytes, that a stage processes on the caller's thread.
 pub const INLINE: usize = 64 * 1024;
@@ -76,7 +76,7 @@ impl Caller {
         C: Call + Send + 'static,
     {
         loop {
-            self.check()?;
+            binding::check(self.account.as_deref())?;
             if let Some((account, runtime)) = self.pausing().cloned().zip(Handle::try_current().ok()) {
                 AbortOnDropHandle::new(runtime.spawn(async move { account.pause().await })).await.map_err(|why| lost(&why))?;
             }
@@ -140,7 +140,7 @@ impl Caller {
         call: &C,
         may_move: bool,
     ) -> Result<C::Output, StageFault> {
-        self.check()?;
+        binding::check(self.account.as_deref())?;
         let span = step_span!(DEBUG, "stage", stage = stage.name, tenant = self.label()).entered();
         let _measured = self.account.as_deref().and_then(Account::measure);
         let answer = lease.run(stage, may_move, |instance| {
@@ -158,13 +158,6 @@ impl Caller {
             spans::record(&span, &answer);
         }
         answer
-    }
-
-    #[inline]
-    fn check(&self) -> Result<(), StageFault> {
-        let Some(account) = &self.account else { return Ok(()) };
-        account.check_open().map_err(StageFault::Closed)?;
-        account.check_processor_time().map_err(StageFault::Quota)
     }
 
     /// The fault of a stage that has no build any more.

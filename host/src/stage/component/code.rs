@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use wasmtime::component::InstancePre;
 
-use super::accepted;
 use super::exports::Exports;
-use super::sandbox::{self, Unlinked};
+use super::sandbox;
 use super::state::{InstanceState, MAX_MEMORIES};
 use crate::component_info::ComponentDigest;
 use crate::engine::CompiledComponent;
@@ -27,8 +26,7 @@ pub(super) struct Code {
 impl Code {
     /// Links a component, and counts its images until it is dropped. An error continues a sentence about the component.
     pub(super) fn link(component: CompiledComponent, digest: ComponentDigest, images: &Arc<AtomicUsize>) -> Result<Self, String> {
-        let pre = sandbox::link(component.engine(), &component).and_then(|linker| Ok(component.link(&linker)?));
-        let (pre, exports) = (pre.map_err(explain)?, Exports::of(&component)?);
+        let (pre, exports) = (sandbox::link(&component)?, Exports::of(&component)?);
         let memories = component.needs().map_or(MAX_MEMORIES, |needs| needs.memories as usize);
         let memories = memories.clamp(1, MAX_MEMORIES);
         let images = component.engine().get_memory_init_cow().then(|| {
@@ -54,12 +52,5 @@ impl Drop for Code {
 impl std::fmt::Debug for Code {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Code").finish_non_exhaustive()
-    }
-}
-
-fn explain(error: Unlinked) -> String {
-    match error {
-        Unlinked::Ungranted(imports) => accepted::ungranted_imports(&imports),
-        Unlinked::Mismatch(error) => format!("imports WASI interfaces whose types differ from the published ones: {error:#}"),
     }
 }

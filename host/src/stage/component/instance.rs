@@ -19,6 +19,7 @@ use crate::account::Account;
 use crate::engine::budget::{BUDGET, Purpose, Share};
 use crate::engine::{EpochTicker, KeepTicking, PoolPermit, Reusable, Revision, out_of_hostcall_fuel};
 use crate::error::StageFault;
+use crate::stage::binding;
 
 /// How much an instance's memory may grow before the instance is replaced, in bytes. Large enough to reuse a stage that works on megabytes,
 /// small enough that idle instances use little memory.
@@ -88,10 +89,7 @@ impl Watch {
     fn at_epoch(&mut self, ticker: &EpochTicker, owner: Option<&Account>) -> Result<UpdateDeadline, StageFault> {
         self.ticking.get_or_insert_with(|| ticker.keep_ticking());
         self.epochs += 1;
-        if let Some(owner) = owner {
-            owner.check_open().map_err(StageFault::Closed)?;
-            owner.check_processor_time().map_err(StageFault::Quota)?;
-        }
+        binding::check(owner)?;
         if ticker.now() >= self.ends {
             Ok(UpdateDeadline::Interrupt)
         } else if self.may_move && self.epochs >= SLOW_TICKS && Handle::try_current().is_ok() {

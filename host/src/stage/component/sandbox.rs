@@ -4,7 +4,7 @@
 //! panics. Nothing in this file waits, does I/O, or returns different results on different machines.
 
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
-use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType, Val};
+use wasmtime::component::{ComponentType, InstancePre, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType, Val};
 use wasmtime::{Engine, StoreContextMut};
 
 use super::state::InstanceState;
@@ -19,39 +19,25 @@ const PRINT: u64 = 4096;
 /// The most random bytes that a stage can get in one call.
 const RANDOM: u64 = 64 * 1024;
 
-/// Why a component cannot be linked.
-#[derive(Debug)]
-pub(super) enum Unlinked {
-    /// It imports interfaces that stages cannot import.
-    Ungranted(Vec<String>),
-    /// An import has another type than in WASI.
-    Mismatch(wasmtime::Error),
-}
-
-impl From<wasmtime::Error> for Unlinked {
-    fn from(error: wasmtime::Error) -> Self {
-        Self::Mismatch(error)
-    }
-}
-
-/// Creates a linker with everything that the component imports.
-///
-/// # Errors
-/// [`Unlinked`], with all imports that stages cannot have.
-pub(super) fn link(engine: &Engine, component: &CompiledComponent) -> Result<Linker<InstanceState>, Unlinked> {
+/// Links a component to everything that it imports. An error continues a sentence about the component.
+pub(super) fn link(component: &CompiledComponent) -> Result<InstancePre<InstanceState>, String> {
+    let mismatch =
+        |error: wasmtime::Error| format!("imports WASI interfaces whose types differ from the published ones: {error:#}");
+    let engine = component.engine();
     let mut linker = Linker::new(engine);
     let mut ungranted = Vec::new();
     for (name, import) in component.component_type().imports(engine) {
         match (interface(name), import.ty) {
             (interface, ComponentItem::ComponentInstance(instance)) if interface.is_some() || only_types(engine, &instance) => {
-                let mut inert = linker.instance(name)?;
+                let mut inert = linker.instance(name).map_err(mismatch)?;
                 for (item, export) in instance.exports(engine) {
                     match export.ty {
                         // The host needs only one resource type, because no resource has any data.
-                        ComponentItem::Resource(_) => inert.resource(item, ResourceType::host::<()>(), |_, _| Ok(()))?,
-                        ComponentItem::ComponentFunc(_) => define(&mut inert, interface.unwrap_or_default(), name, item)?,
-                        _ => {}
+                        ComponentItem::Resource(_) => inert.resource(item, ResourceType::host::<()>(), |_, _| Ok(())),
+                        ComponentItem::ComponentFunc(_) => define(&mut inert, interface.unwrap_or_default(), name, item),
+                        _ => Ok(()),
                     }
+                    .map_err(mismatch)?;
                 }
             }
             (_, ComponentItem::Type(_)) => {}
@@ -59,7 +45,16 @@ pub(super) fn link(engine: &Engine, component: &CompiledComponent) -> Result<Lin
             _ => ungranted.push(name.to_owned()),
         }
     }
-    if ungranted.is_empty() { Ok(linker) } else { Err(Unlinked::Ungranted(ungranted)) }
+    if ungranted.is_empty() { component.link(&linker).map_err(mismatch) } else { Err(ungranted_imports(&ungranted)) }
+}
+
+/// The text for imports that stages cannot have.
+pub(super) fn ungranted_imports(names: &[impl AsRef<str>]) -> String {
+    format!(
+        "imports {}, which stages cannot import: a stage is pure, and can import only the WASI interfaces that the standard library of its \
+         language needs",
+        names.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(", ")
+    )
 }
 
 /// Whether a stage can import an interface with this name.

@@ -185,7 +185,7 @@ mod tests {
     async fn layer_has_the_guests_first_byte_timeout_from_the_end_of_the_upload() {
         let runtime = Runtime::builder().pooled_instances(0).build().await.unwrap();
         let tenant = runtime.tenant("a", GuestPolicy::default()).unwrap();
-        let sender = Outgoing::new(&tenant, "b", tenant.live_policy()).sender;
+        let sender = Outgoing::new(&tenant, "b").sender;
         for (pause, is_answered) in [(SECOND, true), (3 * SECOND, false)] {
             let layer = PlatformLayer::new(tower::service_fn(move |request: Request<WasiBody>| async move {
                 request.into_body().collect().await?;

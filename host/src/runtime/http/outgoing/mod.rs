@@ -74,9 +74,10 @@ struct Sender {
 }
 
 impl Outgoing {
-    pub(crate) fn new(tenant: &Tenant, guest: &str, policy: &Arc<LivePolicy>) -> Self {
+    pub(crate) fn new(tenant: &Tenant, guest: &str) -> Self {
         let (client, connections) = (Arc::clone(&tenant.runtime.http), Arc::clone(&tenant.state.connections));
-        Self { sender: Sender { client, connections, policy: Arc::clone(policy) }, guest: guest.into(), requests: None }
+        let sender = Sender { client, connections, policy: Arc::clone(&tenant.live_policy) };
+        Self { sender, guest: guest.into(), requests: None }
     }
 
     /// Whether a request or its reply is still under way.

@@ -15,7 +15,7 @@ const MAX_LINE: usize = 16 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OutputLine<'a> {
-    /// The id of the guest's tenant. For a guest that was loaded without one, the guest's name.
+    /// The id of the guest's tenant.
     pub tenant: &'a str,
     /// The guest's name.
     pub guest: &'a str,
