@@ -285,14 +285,20 @@ pub fn hash_tag(key: &str) -> Option<&str> {
 
 /// Checks a name of any kind. `what` names the kind in errors.
 pub(crate) fn check_name(what: &'static str, name: &str) -> Result<(), Error> {
-    if name.is_empty() {
-        return Err(Invalid::Empty { what }.into());
-    }
-    if name.len() > MAX_NAME {
-        return Err(Limit::Size { what, size: name.len() as u64, max: MAX_NAME as u64 }.into());
-    }
+    check_length(what, name, MAX_NAME)?;
     if let Some((at, _)) = name.char_indices().find(|(_, c)| c.is_control()) {
         return Err(Invalid::ControlCharacter { what, name: name.to_owned(), at }.into());
+    }
+    Ok(())
+}
+
+/// Refuses a text that is empty, or has more than `max` bytes.
+fn check_length(what: &'static str, text: &str, max: usize) -> Result<(), Error> {
+    if text.is_empty() {
+        return Err(Invalid::Empty { what }.into());
+    }
+    if text.len() > max {
+        return Err(Limit::Size { what, size: text.len() as u64, max: max as u64 }.into());
     }
     Ok(())
 }

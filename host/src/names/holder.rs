@@ -6,7 +6,8 @@ use std::sync::{Arc, LazyLock};
 
 use gethostname::gethostname;
 
-use crate::error::{Error, Invalid, Limit};
+use super::check_length;
+use crate::error::{Error, Invalid};
 
 /// The longest label of a holder, in bytes.
 const MAX_HOLDER: usize = 64;
@@ -20,14 +21,9 @@ impl Holder {
     /// Checks a label: 1 to 64 printable ASCII characters, without spaces and `@`.
     ///
     /// # Errors
-    /// [`Invalid::Empty`], [`Invalid::Holder`], [`Limit::Size`].
+    /// [`Invalid::Empty`], [`Invalid::Holder`], [`Limit::Size`](crate::error::Limit::Size).
     pub fn new(label: &str) -> Result<Self, Error> {
-        if label.is_empty() {
-            return Err(Invalid::Empty { what: "holder label" }.into());
-        }
-        if label.len() > MAX_HOLDER {
-            return Err(Limit::Size { what: "holder label", size: label.len() as u64, max: MAX_HOLDER as u64 }.into());
-        }
+        check_length("holder label", label, MAX_HOLDER)?;
         match label.chars().find(|&c| !fits(c)) {
             Some(character) => Err(Invalid::Holder { label: label.to_owned(), character }.into()),
             None => Ok(Self(label.into())),

@@ -1,7 +1,7 @@
 //! Tags of cache entries, and their keys.
 
-use super::escape_last;
-use crate::error::{Error, Invalid, Limit};
+use super::{check_length, escape_last};
+use crate::error::{Error, Limit};
 
 /// The longest tag, in bytes.
 pub const MAX_TAG: usize = 128;
@@ -28,7 +28,7 @@ pub fn is_tag(rest: &str) -> bool {
 /// Checks tags, sorts them, and removes duplicates.
 ///
 /// # Errors
-/// [`Invalid::Empty`], [`Limit::Size`] for one of over [`MAX_TAG`] bytes, [`Limit::Count`] for more than [`MAX_TAGS`].
+/// [`Error::Invalid`] if one is empty, [`Limit::Size`] if it is over [`MAX_TAG`] bytes, [`Limit::Count`] for more than [`MAX_TAGS`].
 pub(crate) fn check_tags<T: AsRef<str>>(tags: impl IntoIterator<Item = T>) -> Result<Vec<String>, Error> {
     let mut checked = Vec::new();
     for tag in tags {
@@ -49,13 +49,7 @@ pub(crate) fn check_tags<T: AsRef<str>>(tags: impl IntoIterator<Item = T>) -> Re
 /// # Errors
 /// As for [`check_tags`].
 pub(crate) fn check_tag(tag: &str) -> Result<(), Error> {
-    if tag.is_empty() {
-        return Err(Invalid::Empty { what: "tag" }.into());
-    }
-    if tag.len() > MAX_TAG {
-        return Err(Limit::Size { what: "tag", size: tag.len() as u64, max: MAX_TAG as u64 }.into());
-    }
-    Ok(())
+    check_length("tag", tag, MAX_TAG)
 }
 
 #[cfg(test)]
@@ -64,6 +58,7 @@ mod tests {
 
     use super::super::{Prefix, entry_prefix, escape_last, hash_tag};
     use super::*;
+    use crate::error::Invalid;
 
     #[test]
     fn tags_are_sorted_unique_and_limited() {

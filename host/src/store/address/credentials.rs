@@ -21,8 +21,8 @@ use futures_util::future::{BoxFuture, FutureExt};
 #[must_use]
 pub struct Credentials {
     user: Option<String>,
-    password: String,
-    valid_for: Option<Duration>,
+    pub(in crate::store) password: String,
+    pub(in crate::store) valid_for: Option<Duration>,
 }
 
 impl Credentials {
@@ -46,16 +46,6 @@ impl Credentials {
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
-    }
-
-    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "nobody else logs in"))]
-    pub(in crate::store) fn password(&self) -> &str {
-        &self.password
-    }
-
-    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "nobody else logs in"))]
-    pub(in crate::store) fn lifetime(&self) -> Option<Duration> {
-        self.valid_for
     }
 }
 

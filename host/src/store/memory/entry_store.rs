@@ -155,8 +155,25 @@ impl EntryStore for MemoryStore {
 
     fn scan<'a>(&'a self, which: Browse<'a>, report: ScanCallback<'a>) -> Reply<'a, ()> {
         Box::pin(async move {
-            self.scan_entries(which, report).await;
-            Ok(())
+            let Browse { prefix, chosen, mut closely, .. } = which;
+            let mut from: Option<String> = None;
+            loop {
+                let seen: Vec<_> = {
+                    let now = Instant::now();
+                    let entries = open(&self.entries);
+                    let batch = entries.keys(prefix, from.as_deref(), BATCH);
+                    let Some(last) = batch.last().cloned() else { return Ok(()) };
+                    from = Some(last);
+                    let there = |key: String| Some((entries.slot(&key, now)?, key));
+                    let there = batch.into_iter().filter(|key| key.get(prefix.len()..).is_some_and(chosen)).filter_map(there);
+                    there.map(|(slot, key)| ScannedEntry { key, about: (closely > 0).then(|| details(slot, now)) }).collect()
+                };
+                closely = closely.saturating_sub(seen.len() as u64);
+                if !seen.is_empty() && report(seen).await == ControlFlow::Break(()) {
+                    return Ok(());
+                }
+                tokio::task::yield_now().await;
+            }
         })
     }
 
@@ -177,29 +194,6 @@ impl MemoryStore {
             self.watches.notify(key, &Notification::Doubt);
         });
         deleted.iter().map(|(_, was)| u64::from(was.counts)).sum()
-    }
-
-    /// See [`crate::store::EntryStore::scan`].
-    async fn scan_entries(&self, which: Browse<'_>, report: ScanCallback<'_>) {
-        let Browse { prefix, chosen, mut closely, .. } = which;
-        let mut from: Option<String> = None;
-        loop {
-            let seen: Vec<_> = {
-                let now = Instant::now();
-                let entries = open(&self.entries);
-                let batch = entries.keys(prefix, from.as_deref(), BATCH);
-                let Some(last) = batch.last().cloned() else { return };
-                from = Some(last);
-                let there = |key: String| Some((entries.slot(&key, now)?, key));
-                let there = batch.into_iter().filter(|key| key.get(prefix.len()..).is_some_and(chosen)).filter_map(there);
-                there.map(|(slot, key)| ScannedEntry { key, about: (closely > 0).then(|| details(slot, now)) }).collect()
-            };
-            closely = closely.saturating_sub(seen.len() as u64);
-            if !seen.is_empty() && report(seen).await == ControlFlow::Break(()) {
-                return;
-            }
-            tokio::task::yield_now().await;
-        }
     }
 
     /// See [`crate::store::EntryStore::delete_matching`].

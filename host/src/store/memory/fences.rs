@@ -49,9 +49,7 @@ impl Fences {
 
     /// A new fence, larger than all before. This includes forgotten fences, because the wall clock has advanced.
     pub(super) fn next(&mut self, lock: &LockKeys, now: Instant) -> u64 {
-        let next = self.last(lock, now).saturating_add(1).max(wall_micros());
-        self.set(lock, next, now);
-        next
+        self.next_of_all(std::slice::from_ref(lock), now)
     }
 
     /// A new fence for several locks, larger than all earlier fences of each.
@@ -59,14 +57,10 @@ impl Fences {
         let last = locks.iter().map(|lock| self.last(lock, now)).max().unwrap_or_default();
         let next = last.saturating_add(1).max(wall_micros());
         for lock in locks {
-            self.set(lock, next, now);
+            let before = self.0.remove(lock.fence(), now).unwrap_or_default();
+            self.remember(lock, Fence { last: next, ..before }, now);
         }
         next
-    }
-
-    fn set(&mut self, lock: &LockKeys, last: u64, now: Instant) {
-        let before = self.0.remove(lock.fence(), now).unwrap_or_default();
-        self.remember(lock, Fence { last, ..before }, now);
     }
 
     /// Whether a released token held the lock; `None` if it was not released recently.

@@ -12,16 +12,23 @@ use crate::store::{
     QueueMode, Release, ReleaseOutcome, Renewal, Reply, Store, Token, Watch, already_released, check_adoptable,
 };
 
+/// Calls a method of the table that has this type of lock. The present time is its last argument.
+macro_rules! on_table {
+    ($store:ident.$method:ident($lock:ident $(, $argument:expr)*)) => {{
+        let now = Instant::now();
+        if $lock.share().is_alone() {
+            open(&$store.locks).$method($lock, $($argument,)* now)
+        } else {
+            open(&$store.shared).$method($lock, $($argument,)* now)
+        }
+    }};
+}
+
 impl LockStore for MemoryStore {
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, queue_mode: QueueMode) -> Reply<'a, Attempt> {
         Box::pin(async move {
             let notify = |notification| self.watches.notify(lock.channel(), &notification);
-            let now = Instant::now();
-            let attempt = if lock.share().is_alone() {
-                open(&self.locks).attempt(lock, request, queue_mode, &notify, now)
-            } else {
-                open(&self.shared).attempt(lock, request, queue_mode, &notify, now)
-            };
+            let attempt = on_table!(self.attempt(lock, request, queue_mode, &notify));
             attempt.ok_or_else(|| already_released(self.address()))
         })
     }
@@ -43,57 +50,33 @@ impl LockStore for MemoryStore {
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome> {
         Box::pin(async move {
             let notify = |notification| self.watches.notify(lock.channel(), &notification);
-            let now = Instant::now();
-            Ok(if lock.share().is_alone() {
-                open(&self.locks).release(lock, release, &notify, now)
-            } else {
-                open(&self.shared).release(lock, release, &notify, now)
-            })
+            Ok(on_table!(self.release(lock, release, &notify)))
         })
     }
 
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
-        Box::pin(async move {
-            let now = Instant::now();
-            Ok(if lock.share().is_alone() {
-                open(&self.locks).extend(lock, token, by, now)
-            } else {
-                open(&self.shared).extend(lock, token, by, now)
-            })
-        })
+        Box::pin(async move { Ok(on_table!(self.extend(lock, token, by))) })
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
         let renew = |Renewal { lock, token, lease, may_shorten }: &Renewal| {
-            Ok(self.renew_one(lock, token, *lease, *may_shorten).map_or(LeaseStatus::No, |(status, _)| status))
+            Ok(on_table!(self.renew(lock, token, *lease, *may_shorten)).map_or(LeaseStatus::No, |(status, _)| status))
         };
         Box::pin(async move { renewals.iter().map(renew).collect() })
     }
 
     fn confirm<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, lease: Option<Millis>) -> Reply<'a, Option<u64>> {
-        Box::pin(async move { Ok(self.renew_one(lock, token, lease, false).map(|(_, fence)| fence).filter(|fence| *fence > 0)) })
+        Box::pin(async move {
+            Ok(on_table!(self.renew(lock, token, lease, false)).map(|(_, fence)| fence).filter(|fence| *fence > 0))
+        })
     }
 
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus> {
-        Box::pin(async move {
-            let now = Instant::now();
-            Ok(if lock.share().is_alone() {
-                open(&self.locks).holding(lock, token, now)
-            } else {
-                open(&self.shared).holding(lock, token, now)
-            })
-        })
+        Box::pin(async move { Ok(on_table!(self.holding(lock, token))) })
     }
 
     fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32> {
-        Box::pin(async move {
-            let now = Instant::now();
-            Ok(if lock.share().is_alone() {
-                u32::from(open(&self.locks).is_locked(lock, now))
-            } else {
-                u32::try_from(open(&self.shared).holders(lock, now)).unwrap_or(limit).min(limit)
-            })
-        })
+        Box::pin(async move { Ok(u32::try_from(on_table!(self.holders(lock))).unwrap_or(limit).min(limit)) })
     }
 
     fn inspect<'a>(&'a self, locks: LockSelection<'a>) -> Reply<'a, Vec<LockInfo>> {
@@ -108,12 +91,7 @@ impl LockStore for MemoryStore {
     fn break_lock<'a>(&'a self, lock: &'a LockKeys, seen: &'a Fingerprint) -> Reply<'a, BreakOutcome> {
         Box::pin(async move {
             let notify = |notification| self.watches.notify(lock.channel(), &notification);
-            let now = Instant::now();
-            Ok(if lock.share().is_alone() {
-                open(&self.locks).break_lock(lock, seen, &notify, now)
-            } else {
-                open(&self.shared).break_lock(lock, seen, &notify, now)
-            })
+            Ok(on_table!(self.break_lock(lock, seen, &notify)))
         })
     }
 
@@ -128,19 +106,8 @@ impl LockStore for MemoryStore {
 }
 
 impl MemoryStore {
-    /// Returns the new lease with the fence, if the token holds the lock.
-    fn renew_one(&self, lock: &LockKeys, token: &Token, lease: Option<Millis>, may_shorten: bool) -> Option<(LeaseStatus, u64)> {
-        let now = Instant::now();
-        if lock.share().is_alone() {
-            open(&self.locks).renew(lock, token, lease, may_shorten, now)
-        } else {
-            open(&self.shared).renew(lock, token, lease, may_shorten, now)
-        }
-    }
-
     pub(crate) fn lock_info(&self, lock: &LockKeys) -> Option<LockInfo> {
-        let now = Instant::now();
-        if lock.share().is_alone() { open(&self.locks).inspect(lock, now) } else { open(&self.shared).inspect(lock, now) }
+        on_table!(self.inspect(lock))
     }
 
     async fn scan_locks(&self, prefix: &Prefix) -> Vec<LockInfo> {

@@ -62,12 +62,7 @@ impl LockTable {
             self.leave(lock, request, now);
         }
         let ends = request.taken(queue_mode).map(|lease| after(now, lease.duration()));
-        // The lease never becomes shorter, since this attempt may be a late one, after the lock was confirmed or extended.
-        let ends = match self.held_by(lock, token, now) {
-            Some(slot) => later(slot.ends, ends),
-            None => ends,
-        };
-        self.held.insert(lock.key(), token.clone(), ends, now);
+        self.hold(lock, token, ends, now);
         let fence = fence.unwrap_or_else(|| self.fences.next(lock, now));
         self.keep_fence(lock, now);
         Some(Attempt::Acquired { fence })
@@ -99,12 +94,7 @@ impl LockTable {
         let fence = if all_held && same { last } else { self.fences.next_of_all(locks, now) };
         let ends = request.lease.map(|lease| after(now, lease.duration()));
         for lock in locks {
-            // The lease never becomes shorter, since this attempt may be a late one, after the locks were extended.
-            let ends = match self.held_by(lock, token, now) {
-                Some(slot) => later(slot.ends, ends),
-                None => ends,
-            };
-            self.held.insert(lock.key(), token.clone(), ends, now);
+            self.hold(lock, token, ends, now);
             self.keep_fence(lock, now);
         }
         Some(AttemptAll::Acquired { fence })
@@ -126,6 +116,12 @@ impl LockTable {
         let fence = self.fences.next(lock, now);
         self.keep_fence(lock, now);
         Some(Adopted { fence, lease_left })
+    }
+
+    /// The lease never becomes shorter, since the attempt may be a late one, after the lock was confirmed or extended.
+    fn hold(&mut self, lock: &LockKeys, token: &Token, ends: Option<Instant>, now: Instant) {
+        let ends = self.held_by(lock, token, now).map_or(ends, |slot| later(slot.ends, ends));
+        self.held.insert(lock.key(), token.clone(), ends, now);
     }
 
     /// Makes the fence outlast the lease of the lock's holder.
@@ -219,6 +215,7 @@ impl LockTable {
         status
     }
 
+    /// Returns the new lease with the fence, if the token holds the lock.
     pub(super) fn renew(
         &mut self,
         lock: &LockKeys,
@@ -244,8 +241,8 @@ impl LockTable {
         self.held.remove(lock.key(), now);
     }
 
-    pub(super) fn is_locked(&self, lock: &LockKeys, now: Instant) -> bool {
-        self.held.get(lock.key(), now).is_some()
+    pub(super) fn holders(&self, lock: &LockKeys, now: Instant) -> u64 {
+        self.held.get(lock.key(), now).is_some().into()
     }
 
     pub(super) fn inspect(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {
@@ -280,7 +277,7 @@ impl LockTable {
                 self.fences.note_broken(lock, seen, now);
                 self.fences.note_taken(lock, &holder, now);
                 self.grant_next(lock, notify, now);
-                BreakOutcome::Yes { fence, handed_on: self.is_locked(lock, now) }
+                BreakOutcome::Yes { fence, handed_on: self.holders(lock, now) > 0 }
             }
             holder if self.fences.was_broken(lock, seen, now) => {
                 // A later holder has the last fence.

@@ -535,14 +535,14 @@ fn pipeline(group: &[&mut Pending<'_>], loads: &[bool], is_untouching: bool) -> 
     }
     for (pending, loads) in group.iter().zip(loads) {
         if let (true, Some(script)) = (*loads, pending.request.script()) {
-            commands.cmd("SCRIPT").arg("LOAD").arg(script.source());
+            commands.cmd("SCRIPT").arg("LOAD").arg(script.source);
         }
         if pending.asking {
             commands.cmd("ASKING");
         }
         let command = pending.request.command();
         commands.add_command(match (pending.script, pending.request.script()) {
-            (ScriptDelivery::Source, Some(script)) => with_source(&command, script.source()),
+            (ScriptDelivery::Source, Some(script)) => with_source(&command, script.source),
             _ => command,
         });
     }

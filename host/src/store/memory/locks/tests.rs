@@ -61,7 +61,7 @@ fn release_differs_from_a_repeated_and_a_foreign_one() {
     assert_eq!(table.release_token(&lock, &a, now), ReleaseOutcome::Now);
     table.acquire(&lock, &b, Some(lease), now);
     assert_eq!(table.release_token(&lock, &a, now), ReleaseOutcome::Before, "also while somebody else holds it");
-    assert!(table.is_locked(&lock, now));
+    assert_eq!(table.holders(&lock, now), 1);
     assert_eq!(table.release_token(&lock, &b, now + SECOND), ReleaseOutcome::NotHeld, "its lease had ended");
 }
 

@@ -71,7 +71,7 @@ impl CredentialsSource {
     /// The last credentials with the rest of their lifetime, unless that is over.
     pub(super) fn last(&self) -> Option<Credentials> {
         let (credentials, came) = self.state().last.clone()?;
-        let Some(lifetime) = credentials.lifetime() else { return Some(credentials) };
+        let Some(lifetime) = credentials.valid_for else { return Some(credentials) };
         Some(credentials.valid_for(lifetime.checked_sub(came.elapsed())?))
     }
 

@@ -69,7 +69,7 @@ impl Authenticator {
 
     fn login_with(&self, credentials: &Credentials) -> (Login, Option<Duration>) {
         let user = credentials.user().map(str::to_owned).or_else(|| self.login.user.clone());
-        (Login { user, password: Some(credentials.password().to_owned()) }, credentials.lifetime())
+        (Login { user, password: Some(credentials.password.clone()) }, credentials.valid_for)
     }
 }
 

@@ -9,7 +9,7 @@ use redis::Value;
 
 use crate::envelope::has_no_value;
 use crate::store::Ttl;
-use crate::store::browse::{Browse, ScanCallback, ScannedDetails, ScannedEntry};
+use crate::store::browse::{Browse, HEAD, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::{RequestError, integer, unexpected_reply};
 use crate::store::redis::executor::Executor;
@@ -70,7 +70,8 @@ impl Visitor for Listing<'_> {
 
 /// Describes those of these entries that still exist.
 async fn describe(executor: &Executor, keys: Vec<String>) -> Result<Vec<ScannedEntry>, RequestError> {
-    let requests = keys.iter().flat_map(|key| [Request::Head(key), Request::Length(key), Request::Entry(EntryScript::Ttl(key))]);
+    let requests =
+        keys.iter().flat_map(|key| [Request::Start(key, HEAD), Request::Length(key), Request::Entry(EntryScript::Ttl(key))]);
     let mut replies = executor.call_all(requests).await.into_iter();
     let mut seen = Vec::with_capacity(keys.len());
     for key in keys {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes};
 use redis::{Cmd, Value};
 
-use super::{Script, time_or_none};
+use super::{Script, number_or_none, time_or_none};
 use crate::clock::{Millis, millis};
 use crate::envelope::{CLAIMABLE_HEADER, Claim, EntryHeader, Envelope, Generation, StageId, Tag, tag_section, tags};
 use crate::store::redis::connection::request_error::{RequestError, integer, time_left, unexpected_reply};
@@ -117,10 +117,7 @@ impl<'a> EntryScript<'a> {
                 command.arg(&placeholder(cold.then_some(*claim))[..]);
                 let identity = seen.as_ref().and_then(|seen| EntryHeader::identity(seen));
                 command.arg(*early).arg(identity.as_ref().map_or(&[][..], |identity| &identity[..]));
-                match largest {
-                    Some(size) => command.arg(size),
-                    None => command.arg(""),
-                };
+                number_or_none(&mut command, largest.map(|size| size as u64));
             }
             Self::Fill(FillRequest { entry, replaces, due, kept }, publish) => {
                 let claim = replaces.claim().map(Claim::to_bytes);
@@ -143,10 +140,7 @@ impl<'a> EntryScript<'a> {
             }
             Self::Abandon(ClaimRelease { claim, rest, left, .. }, publish) => {
                 command.arg(&claim.to_bytes()).arg(rest.map_or(0, Millis::millis)).arg(publish);
-                match left {
-                    Some(left) => command.arg(millis(left)),
-                    None => command.arg(""),
-                };
+                number_or_none(&mut command, left.map(millis));
             }
             Self::Delete(_, publish) => {
                 command.arg(publish);

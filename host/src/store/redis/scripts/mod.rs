@@ -17,7 +17,8 @@ pub(super) mod request;
 /// A script and its digest, by which a server that has loaded it runs it.
 #[derive(Debug)]
 pub(super) struct Script {
-    source: &'static str,
+    /// The text to load into a server.
+    pub(super) source: &'static str,
     digested: LazyLock<redis::Script>,
     /// How many of a lock's keys it takes, in this order: the lock, its fence, its queue, its live clients, the prefix of its
     /// channels, the fences of its holders. Scripts on an entry or a tag take its key, and that of their condition.
@@ -25,11 +26,6 @@ pub(super) struct Script {
 }
 
 impl Script {
-    /// The text to load into a server.
-    pub(super) fn source(&self) -> &'static str {
-        self.source
-    }
-
     /// The digest.
     pub(super) fn digest(&self) -> &str {
         self.digested.get_hash()
@@ -118,33 +114,29 @@ pub(super) enum LockScript {
 impl LockScript {
     /// The script for this lock.
     pub(super) fn script(self, lock: &LockKeys) -> &'static Script {
-        match (self, lock.share().is_alone()) {
-            (Self::Acquire, true) => &ACQUIRE,
-            (Self::Acquire, false) => &SHARED_ACQUIRE,
-            (Self::Release, true) => &RELEASE,
-            (Self::Release, false) => &SHARED_RELEASE,
-            (Self::Extend, true) => &EXTEND,
-            (Self::Extend, false) => &SHARED_EXTEND,
-            (Self::ExtendKey, true) => &EXTEND_KEY,
-            (Self::ExtendKey, false) => &SHARED_EXTEND_KEY,
-            (Self::Renew, true) => &RENEW,
-            (Self::Renew, false) => &SHARED_RENEW,
-            (Self::RenewKey, true) => &RENEW_KEY,
-            (Self::RenewKey, false) => &SHARED_RENEW_KEY,
-            (Self::Holding, true) => &HOLDING,
-            (Self::Holding, false) => &SHARED_HOLDING,
-            (Self::Inspect, true) => &INSPECT,
-            (Self::Inspect, false) => &SHARED_INSPECT,
-            (Self::Break, true) => &BREAK,
-            (Self::Break, false) => &SHARED_BREAK,
-        }
+        let (plain, shared) = match self {
+            Self::Acquire => (&ACQUIRE, &SHARED_ACQUIRE),
+            Self::Release => (&RELEASE, &SHARED_RELEASE),
+            Self::Extend => (&EXTEND, &SHARED_EXTEND),
+            Self::ExtendKey => (&EXTEND_KEY, &SHARED_EXTEND_KEY),
+            Self::Renew => (&RENEW, &SHARED_RENEW),
+            Self::RenewKey => (&RENEW_KEY, &SHARED_RENEW_KEY),
+            Self::Holding => (&HOLDING, &SHARED_HOLDING),
+            Self::Inspect => (&INSPECT, &SHARED_INSPECT),
+            Self::Break => (&BREAK, &SHARED_BREAK),
+        };
+        if lock.share().is_alone() { plain } else { shared }
     }
 }
 
 /// Adds a time in milliseconds to the arguments, or an empty one for no time.
 fn time_or_none(command: &mut Cmd, time: Option<Millis>) {
-    match time {
-        Some(time) => command.arg(time.millis()),
+    number_or_none(command, time.map(Millis::millis));
+}
+
+fn number_or_none(command: &mut Cmd, number: Option<u64>) {
+    match number {
+        Some(number) => command.arg(number),
         None => command.arg(""),
     };
 }

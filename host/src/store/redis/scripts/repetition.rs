@@ -25,7 +25,6 @@ impl Request<'_> {
         match self {
             // They only read.
             Self::Get(_)
-            | Self::Head(_)
             | Self::Start(..)
             | Self::Length(_)
             | Self::Exists(_)

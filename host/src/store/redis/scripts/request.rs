@@ -11,7 +11,6 @@ use super::repetition::Repetition;
 use super::{LockScript, Script, time_or_none};
 use crate::clock::Millis;
 use crate::names::{LockKeys, LockMode};
-use crate::store::browse::HEAD;
 use crate::store::locks::fence_ttl;
 use crate::store::redis::connection::Effect;
 use crate::store::redis::connection::backlog::Lane;
@@ -23,9 +22,7 @@ use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, R
 pub(crate) enum Request<'a> {
     /// The bytes of a key.
     Get(&'a str),
-    /// The first bytes of a key.
-    Head(&'a str),
-    /// As many of a key's first bytes.
+    /// This many of a key's first bytes, at least 1.
     Start(&'a str, usize),
     /// The length of a key's value.
     Length(&'a str),
@@ -147,7 +144,6 @@ impl<'a> Request<'a> {
     pub(crate) fn key(&self) -> &'a str {
         match self {
             Self::Get(key)
-            | Self::Head(key)
             | Self::Start(key, _)
             | Self::Length(key)
             | Self::SetNew(key, ..)
@@ -239,17 +235,14 @@ impl<'a> Request<'a> {
 
     /// Whether it only reads. Then it does no harm if the server gets it twice, however late.
     pub(crate) fn reads(&self) -> bool {
-        matches!(
-            self,
-            Self::Get(_) | Self::Head(_) | Self::Start(..) | Self::Length(_) | Self::Exists(_) | Self::Entry(EntryScript::Ttl(_))
-        )
+        matches!(self, Self::Get(_) | Self::Start(..) | Self::Length(_) | Self::Exists(_) | Self::Entry(EntryScript::Ttl(_)))
     }
 
     /// Whether it fails at once while the server is known to be down. Requests for locks are always tried, and so is the result of
     /// a claim, because a caller relies on them already.
     pub(crate) fn is_refusable(&self) -> bool {
         match self {
-            Self::Get(_) | Self::Head(_) | Self::Start(..) | Self::Length(_) | Self::Set(..) | Self::SetNew(..) => true,
+            Self::Get(_) | Self::Start(..) | Self::Length(_) | Self::Set(..) | Self::SetNew(..) => true,
             Self::Entry(EntryScript::Fill(fill, _)) => fill.replaces.claim().is_none(),
             Self::Entry(script) => {
                 !matches!(script, EntryScript::FillMany(..) | EntryScript::Renew(_) | EntryScript::Abandon(..))
@@ -297,7 +290,6 @@ impl<'a> Request<'a> {
             Self::FindWrongType(_) => Some(&super::FIND_WRONG_TYPE),
             Self::Entry(script) => Some(script.script()),
             Self::Get(_)
-            | Self::Head(_)
             | Self::Start(..)
             | Self::Length(_)
             | Self::Set(..)
@@ -313,8 +305,11 @@ impl<'a> Request<'a> {
     pub(crate) fn command(&self) -> Cmd {
         match self {
             Self::Get(key) => simple("GET", key),
-            Self::Head(key) => start(key, HEAD),
-            Self::Start(key, size) => start(key, *size),
+            Self::Start(key, size) => {
+                let mut command = simple("GETRANGE", key);
+                command.arg(0).arg(size.saturating_sub(1));
+                command
+            }
             Self::Length(key) => simple("STRLEN", key),
             Self::Exists(key) => simple("EXISTS", key),
             Self::Entry(script) => script.command(),
@@ -378,13 +373,6 @@ impl<'a> Request<'a> {
 fn simple(name: &str, key: &str) -> Cmd {
     let mut command = Cmd::with_capacity(2, name.len() + key.len());
     command.arg(name).arg(key);
-    command
-}
-
-/// Reads this many bytes, at least 1.
-fn start(key: &str, size: usize) -> Cmd {
-    let mut command = simple("GETRANGE", key);
-    command.arg(0).arg(size.saturating_sub(1));
     command
 }
 
