@@ -29,7 +29,7 @@ pub(super) fn login(host: &str) -> io::Result<Option<Login>> {
 
 fn read_config(path: &Path) -> Result<Value, String> {
     match File::open(path).and_then(read) {
-        Ok(bytes) => parse(bytes),
+        Ok(bytes) => parse(&bytes),
         Err(why) if why.kind() == ErrorKind::NotFound => Ok(Value::Null),
         Err(why) => Err(why.to_string()),
     }
@@ -111,7 +111,7 @@ fn ask_helper(name: &str, server: &str) -> Result<Option<Login>, String> {
     let (status, printed) = (helper.wait().map_err(unusable)?, printed.map_err(unusable)?.unwrap_or_default());
     let fails = |how: &str| format!("its helper {how}, see `echo {server} | {program} get`");
     if status.success() {
-        parse(printed).and_then(|answer| of_answer(&answer)).map_err(|_| fails("prints a malformed answer"))
+        parse(&printed).and_then(|answer| of_answer(&answer)).map_err(|_| fails("prints a malformed answer"))
     } else if String::from_utf8_lossy(&printed).contains("credentials not found") {
         Ok(None)
     } else {
@@ -137,8 +137,8 @@ fn read(from: impl Read) -> io::Result<Vec<u8>> {
 }
 
 /// Docker ignores what follows the first value.
-fn parse(bytes: Vec<u8>) -> Result<Value, String> {
-    let text = bellwether::text::decode(&bytes).map_err(|why| why.to_string())?;
+fn parse(bytes: &[u8]) -> Result<Value, String> {
+    let text = bellwether::text::decode(bytes).map_err(|why| why.to_string())?;
     let first = Deserializer::from_str(&text).into_iter().next();
     first.unwrap_or_else(|| Err(serde::de::Error::custom("it is empty"))).map_err(|why| format!("invalid JSON: {why}"))
 }

@@ -182,6 +182,11 @@ impl ByName {
         Self { named: Arc::new(by_name), other: Arc::new(Metrics::new("other")) }
     }
 
+    #[cfg(feature = "http-cache")]
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.named.contains_key(name)
+    }
+
     pub(super) fn of(&self, name: &str) -> Arc<Metrics> {
         Arc::clone(self.named.get(name).unwrap_or(&self.other))
     }

@@ -303,7 +303,7 @@ impl Caches {
     /// Whether metrics name this cache.
     #[cfg(feature = "http-cache")]
     pub(crate) fn is_in_metrics(&self, name: &str) -> bool {
-        self.defaults.in_metrics.iter().any(|listed| listed == name)
+        self.metrics.has(name)
     }
 
     /// The compressor that the platform means for an HTTP cache or a bucket, which have none by default: one that is chosen for this

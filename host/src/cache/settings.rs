@@ -105,8 +105,6 @@ pub enum Pinned {
 pub(crate) struct Defaults {
     pub(crate) settings: CacheSettings,
     pub(crate) near_limits: NearLimits,
-    /// The caches that [metrics] name.
-    pub(crate) in_metrics: Vec<String>,
 }
 
 impl CacheSettings {
@@ -454,7 +452,7 @@ impl Caches {
     #[must_use]
     pub fn with_names_in_metrics(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let in_metrics: Vec<_> = names.into_iter().map(Into::into).collect();
-        Self { metrics: metrics::ByName::new(&in_metrics), ..self.change_defaults(|all| Defaults { in_metrics, ..all }) }
+        Self { metrics: metrics::ByName::new(&in_metrics), ..self.clone() }
     }
 
     fn change_defaults(&self, change: impl FnOnce(Defaults) -> Defaults) -> Self {

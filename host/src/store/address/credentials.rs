@@ -148,13 +148,13 @@ pub fn password_of(text: &str) -> &str {
 /// The password in a file. An error continues a sentence about the file.
 #[cfg(any(feature = "redis", feature = "component"))]
 pub(crate) fn read_password(path: &std::path::Path) -> Result<String, String> {
-    decode_password(crate::files::limited_read::text_file(path).map_err(|why| format!("cannot be read: {why}"))?)
+    decode_password(&crate::files::limited_read::text_file(path).map_err(|why| format!("cannot be read: {why}"))?)
 }
 
 /// The same for what a program has printed.
 #[cfg(any(feature = "redis", feature = "component"))]
-pub(crate) fn decode_password(bytes: Vec<u8>) -> Result<String, String> {
-    Ok(password_of(&crate::files::text::decode(&bytes).map_err(|_| "is not UTF-8")?).to_owned())
+pub(crate) fn decode_password(bytes: &[u8]) -> Result<String, String> {
+    Ok(password_of(&crate::files::text::decode(bytes).map_err(|_| "is not UTF-8")?).to_owned())
 }
 
 #[cfg(test)]

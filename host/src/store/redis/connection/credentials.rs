@@ -179,7 +179,7 @@ async fn ask(source: &Source) -> Answer {
                 let said = said.trim().lines().next_back().unwrap_or("no error message").to_owned();
                 return Err(NoCredentials::Now(format!("the password command {name:?} failed ({}): {said}", done.status)));
             }
-            match decode_password(done.stdout).and_then(unless_empty) {
+            match decode_password(&done.stdout).and_then(unless_empty) {
                 Ok(password) => Ok(Credentials::new(password)),
                 Err(why) => Err(NoCredentials::Now(format!("what the password command {name:?} printed {why}"))),
             }
