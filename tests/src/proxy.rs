@@ -75,6 +75,12 @@ impl Proxy {
         self.port
     }
 
+    /// The address for opening a store through this proxy, without a password or TLS.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}", self.port)
+    }
+
     /// Forwards new connections to another port. Existing connections stay, as when a host name changes.
     pub fn lead_to(&self, behind: u16) {
         self.network.state().behind = behind;

@@ -56,6 +56,12 @@ pub enum Certificate {
 }
 
 impl ServerOptions {
+    /// The options for a replica of the server at this port.
+    #[must_use]
+    pub fn following(port: u16) -> Self {
+        Self { replica_of: Some(port), ..Self::default() }
+    }
+
     /// Adds a line of configuration.
     #[must_use]
     pub fn with(mut self, line: &[&str]) -> Self {

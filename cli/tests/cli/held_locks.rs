@@ -163,13 +163,12 @@ fn lock_of_another_program_can_be_broken() {
 #[test]
 fn break_asks_first_and_needs_a_yes() {
     let redis = redis();
-    let mut holder = hold(&redis, "web-1", "job", &[]);
+    let holder = hold(&redis, "web-1", "job", &[]);
     for (answer, status) in [("n\n", 1), ("\n", 1), ("yesterday\n", 1), ("\u{4}", 1), ("y\n", 0)] {
         let (question, ended) = answered(&redis, answer, || {});
         assert!(question.contains("\"job\" is held by web-1 [") && question.contains("nobody waits. Break it?"), "{question}");
         assert_eq!((ended, has(&redis, "job")), (status, status == 1), "{answer:?}");
     }
-    drop(holder.stdin.take());
     assert_eq!(finish(holder).status, 79);
 }
 

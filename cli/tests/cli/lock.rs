@@ -34,14 +34,13 @@ fn lock_passes_name_and_rising_fence_and_returns_exit_status() {
 fn lock_waits_or_gives_up_while_another_holds_it() {
     let redis = redis();
     let store = &redis.url();
-    let mut holder = start_holding(store, &redis, &["job"], "read line; echo done");
+    let holder = start_holding(store, &redis, &["job"], "read line; echo done");
     let busy = on(store, &lock(&["job", "--no-wait"], "echo never")).failed(75);
     assert!(busy.contains("somebody else holds the lock \"job\""), "{busy}");
     assert_eq!(on(store, &lock(&["job", "-w", "100ms", "-E", "3"], "echo never")).status, 3);
     assert_eq!(on(store, &lock(&["other", "--no-wait"], "echo free")).ok(), "free\n");
 
     let waiter = start(store, &lock(&["job", "--wait", "20s"], "echo mine"));
-    drop(holder.stdin.take());
     assert_eq!(finish(holder).stdout, "done\n");
     assert_eq!(finish(waiter).ok(), "mine\n");
 }
@@ -105,9 +104,8 @@ fn lost_lock_gives_the_processes_of_the_command_the_grace_time() {
 #[test]
 fn loss_that_was_not_noticed_is_reported_after_the_command() {
     let redis = redis();
-    let mut holder = start_holding(&redis.url(), &redis, &["job"], "read line");
+    let holder = start_holding(&redis.url(), &redis, &["job"], "read line");
     assert_eq!(redis.command::<u64>(&["DEL", "job"]).unwrap(), 1);
-    drop(holder.stdin.take());
     let complaint = finish(holder).failed(79);
     let cause = "the store no longer has it: somebody broke it, the server evicted it, or a failover lost it";
     assert_eq!(complaint, format!("bellwether: the lock \"job\" was lost before the command ended ({cause})\n"));
@@ -129,14 +127,13 @@ fn store_outage_longer_than_the_lease_ends_the_command() {
 fn lease_is_renewed_while_the_command_runs() {
     let redis = redis();
     let store = &redis.url();
-    let mut holder = start_holding(store, &redis, &["job", "--lease", "3s"], "read line; echo done");
+    let holder = start_holding(store, &redis, &["job", "--lease", "3s"], "read line; echo done");
     let left = || redis.command::<i64>(&["PTTL", "job"]).unwrap();
     for renewal in ["first", "second", "third"] {
         let mut before = left();
         until(&format!("the {renewal} renewal"), || left() > std::mem::replace(&mut before, left()));
     }
     on(store, &lock(&["job", "--no-wait"], "echo never")).failed(75);
-    drop(holder.stdin.take());
     assert_eq!(finish(holder).ok(), "done\n");
 }
 
@@ -182,13 +179,12 @@ fn signals_that_do_not_end_a_program_reach_the_command() {
 fn signal_ends_the_wait_for_a_lock() {
     let redis = redis();
     let store = &redis.url();
-    let mut holder = start_holding(store, &redis, &["job"], "read line");
+    let holder = start_holding(store, &redis, &["job"], "read line");
     let waiter = start(store, &lock(&["job"], "echo never"));
     // The program waits once it has subscribed to the lock's channel.
     until("the waiter listens", || !redis.command::<Vec<String>>(&["PUBSUB", "CHANNELS", "*job*"]).unwrap().is_empty());
     signal(&waiter, "TERM");
     assert_eq!(finish(waiter).status, 128 + 15);
-    drop(holder.stdin.take());
     assert!(finish(holder).stderr.is_empty());
     assert!(!has(&redis, "job"));
 }
@@ -197,9 +193,8 @@ fn signal_ends_the_wait_for_a_lock() {
 fn release_refused_by_the_store_is_a_failure() {
     for (script, status) in [("read line; exit 0", 69), ("read line; exit 3", 3)] {
         let redis = redis();
-        let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "10m"], script);
+        let holder = start_holding(&redis.url(), &redis, &["job", "--lease", "10m"], script);
         redis.command::<()>(&["ACL", "SETUSER", "default", "-evalsha"]).unwrap();
-        drop(holder.stdin.take());
         let complaint = finish(holder).failed(status);
         for told in ["the lock \"job\" may not be released", "evalsha", "10m"] {
             assert!(complaint.contains(told), "{told} in {complaint}");
@@ -212,10 +207,9 @@ fn release_refused_by_the_store_is_a_failure() {
 #[test]
 fn release_that_needs_two_attempts_is_a_success() {
     let redis = redis();
-    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "10m"], "read line; exit 0");
+    let holder = start_holding(&redis.url(), &redis, &["job", "--lease", "10m"], "read line; exit 0");
     // Longer than the time-out of one request, and shorter than the wait for the release.
     redis.command::<()>(&["CLIENT", "PAUSE", "2500", "ALL"]).unwrap();
-    drop(holder.stdin.take());
     finish(holder).ok();
     assert!(!has(&redis, "job"));
 }
@@ -223,10 +217,9 @@ fn release_that_needs_two_attempts_is_a_success() {
 #[test]
 fn store_that_hangs_delays_the_end_by_less_than_the_lease() {
     let redis = redis();
-    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "10m"], "read line; exit 3");
+    let holder = start_holding(&redis.url(), &redis, &["job", "--lease", "10m"], "read line; exit 3");
     redis.pause().unwrap();
     let began = Instant::now();
-    drop(holder.stdin.take());
     let ended = finish(holder);
     assert!(began.elapsed() < Duration::from_secs(20));
     assert_eq!(ended.status, 3, "{ended:?}");

@@ -15,8 +15,7 @@ fn hold(store: &str, options: &[&str]) -> std::process::Child {
     child
 }
 
-fn let_go(mut holder: std::process::Child) {
-    drop(holder.stdin.take());
+fn let_go(holder: std::process::Child) {
     finish(holder).ok();
 }
 

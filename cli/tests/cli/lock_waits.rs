@@ -31,11 +31,10 @@ fn store_that_is_not_up_yet_is_waited_for() {
 fn wait_without_a_unit_is_in_seconds() {
     let redis = redis();
     let store = &redis.url();
-    let mut holder = start_holding(store, &redis, &["job"], "read line; exit 0");
+    let holder = start_holding(store, &redis, &["job"], "read line; exit 0");
     let began = Instant::now();
     on(store, &lock(&["job", "-w", "0.3"], "echo never")).failed(75);
     assert!(began.elapsed() >= Duration::from_millis(300));
-    drop(holder.stdin.take());
     finish(holder).ok();
 }
 
@@ -43,12 +42,11 @@ fn wait_without_a_unit_is_in_seconds() {
 fn holder_is_named_when_the_wait_is_over_unless_quiet() {
     let redis = redis();
     let store = &redis.url();
-    let mut holder = start_holding(store, &redis, &["job", "--holder", "web-1"], "read line; exit 0");
+    let holder = start_holding(store, &redis, &["job", "--holder", "web-1"], "read line; exit 0");
     let busy = on(store, &lock(&["job", "--no-wait"], "echo never")).failed(75);
     assert!(busy.contains("held by web-1 ["), "{busy}");
     assert_eq!(on(store, &lock(&["job", "--no-wait", "-E", "0"], "echo never")).ok(), "");
     assert_eq!(on(store, &lock(&["job", "-w", "100ms", "-E", "0"], "echo never")).ok(), "");
-    drop(holder.stdin.take());
     finish(holder).ok();
 }
 
@@ -111,9 +109,8 @@ fn at_least_runs_a_short_job_once() {
 #[test]
 fn at_least_reports_a_store_that_refuses_the_longer_lease() {
     let redis = redis();
-    let mut holder = start_holding(&redis.url(), &redis, &["job", "--at-least", "10m"], "read line; exit 0");
+    let holder = start_holding(&redis.url(), &redis, &["job", "--at-least", "10m"], "read line; exit 0");
     redis.command::<()>(&["ACL", "SETUSER", "default", "-evalsha"]).unwrap();
-    drop(holder.stdin.take());
     let complaint = finish(holder).failed(69);
     assert!(complaint.contains("may not be kept for 10m") && complaint.contains("evalsha"), "{complaint}");
 }

@@ -138,7 +138,7 @@ pub(crate) fn start(store: &str, args: &[&str]) -> Child {
     bellwether(args).env("BELLWETHER_STORE", store).spawn().expect("the program starts")
 }
 
-/// Waits for the program's end.
+/// Closes the program's standard input, and waits for its end.
 pub(crate) fn finish(child: Child) -> Ended {
     Ended::of(child.wait_with_output().expect("the program ends"))
 }

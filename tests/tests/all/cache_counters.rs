@@ -123,7 +123,7 @@ async fn near_and_far(server: &Server, delay: Duration, herd: Option<Herd>, tag:
         let caches = Caches::new(StoreBuilder::new(url).open().await.unwrap());
         caches.cache("views").herd(herd).expire(HOUR).open().unwrap().with_tags(tag).unwrap()
     };
-    let both = [open(server.url()).await, open(format!("redis://127.0.0.1:{}", proxy.port())).await];
+    let both = [open(server.url()).await, open(proxy.url()).await];
     proxy.delay(delay);
     (both, proxy)
 }
@@ -170,7 +170,7 @@ async fn increment_after_an_invalidation_does_not_follow_a_leader_that_has_read_
 async fn touch_needs_no_value_no_serializer_and_no_memory() {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
-    let caches = Caches::new(StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).open().await.unwrap());
+    let caches = Caches::new(StoreBuilder::new(proxy.url()).open().await.unwrap());
     for (herd, tag) in [(None, None), (Some(HERD), None), (None, Some("t")), (Some(HERD), Some("t"))] {
         let open = |serializer| {
             caches

@@ -33,7 +33,7 @@ async fn process_that_is_further_from_the_server_gets_the_claim_too() {
     let proxy = Proxy::start(server.port()).unwrap();
     proxy.delay(Duration::from_millis(1));
     let rounds = AtomicU32::new(0);
-    let shares = join_all([server.url(), format!("redis://127.0.0.1:{}", proxy.port())].map(async |url| {
+    let shares = join_all([server.url(), proxy.url()].map(async |url| {
         let caches = Caches::new(StoreBuilder::new(&url).open().await.unwrap());
         let (pages, mut share) = (caches.cache("pages").open().unwrap().with_tags(["products"]).unwrap(), 0);
         while rounds.load(SeqCst) < ROUNDS {

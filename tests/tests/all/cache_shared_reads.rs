@@ -42,7 +42,7 @@ async fn shared_read_is_never_older_than_its_call() {
     let server = Server::start().unwrap();
     let (relay, mut counting) = (Proxy::start(server.port()).unwrap(), Counting::on(&server).unwrap());
     relay.delay(Duration::from_millis(1));
-    let reads = read_beside_a_writer(&format!("redis://127.0.0.1:{}", relay.port()), 200).await;
+    let reads = read_beside_a_writer(&relay.url(), 200).await;
     assert!(counting.so_far().unwrap().of("get") < reads);
 }
 

@@ -3,12 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::cache::Cache;
 use bellwether::clock::Millis;
 use bellwether::error::{Error, Unavailable, UnavailableReason};
 use bellwether::names::{LockKeys, Prefix};
 use bellwether::store::{Store, StoreBuilder, Token};
+use bellwether_tests::commands::Counting;
+use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Server, ServerOptions, until};
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::{Instant, sleep};
 
 pub(crate) fn lock(name: &str) -> LockKeys {
     LockKeys::new(&Prefix::default(), name).unwrap()
@@ -25,6 +29,32 @@ pub(crate) fn ms(millis: u64) -> Millis {
 /// Opens a store with the default time-outs.
 pub(crate) async fn open(url: &str) -> Arc<dyn Store> {
     StoreBuilder::new(url).open().await.unwrap()
+}
+
+/// Repeats a read until the store answers again, and returns how long that took.
+pub(crate) async fn recovers(store: &dyn Store, key: &str, limit: Duration) -> Duration {
+    let begun = Instant::now();
+    while let Err(error) = store.get(key).await {
+        assert!(matches!(error, Error::Unavailable(_)), "{error}");
+        assert!(begun.elapsed() < limit, "after {limit:?} still: {error}");
+        sleep(Duration::from_millis(10)).await;
+    }
+    begun.elapsed()
+}
+
+/// Waits until the near cache returns the value 1 of the entry `a` without a request.
+pub(crate) async fn wait_for_copy_of_a(cache: &Cache, counting: &mut Counting, complaint: &str) {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
+        counting.restart().unwrap();
+        assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
+        if counting.so_far().unwrap().of("get") == 0 {
+            return;
+        }
+        assert!(Instant::now() < end, "{complaint}");
+        sleep(Duration::from_millis(5)).await;
+    }
 }
 
 pub(crate) fn outage<T: std::fmt::Debug>(outcome: Result<T, Error>) -> UnavailableReason {

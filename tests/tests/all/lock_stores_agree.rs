@@ -137,8 +137,7 @@ impl Subject {
 
 #[test]
 fn lock_calls_have_the_same_answers_in_memory_and_on_a_server() {
-    let (server, runtime) =
-        (Server::start().unwrap(), tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
+    let (server, runtime) = (Server::start().unwrap(), crate::fixtures::runtime());
     let stores = ["memory:".to_owned(), server.url()].map(|url| runtime.block_on(StoreBuilder::new(url).open()).unwrap());
     let request = |user: usize| AcquireRequest {
         token: Token::of(&bellwether::lock::Holder::new(&user.to_string()).unwrap()).unwrap(),

@@ -9,9 +9,9 @@ use bellwether::lock::{LockHandle, Locks, Quorum};
 use bellwether::names::Prefix;
 use bellwether::store::{Counter, IncrementRequest, Replacement, Store, StoreBuilder, SwapRequest};
 use bellwether_tests::commands::Counting;
-use bellwether_tests::wait::PATIENCE;
 use bellwether_tests::{Cluster, Server};
-use tokio::time::{Instant, sleep};
+
+use crate::fixtures::wait_for_copy_of_a;
 
 const DOCUMENT: &str = include_str!("../../../docs/operating.md");
 const SECOND: Duration = Duration::from_secs(1);
@@ -163,16 +163,6 @@ async fn near_cache_works_with_these_rights_and_without_some_of_them() {
         let caches = Caches::new(store(&server.url()).await).with_prefix(prefix());
         let cache = caches.cache("pages").near(true).open().unwrap();
         cache.set("a", &1, None).await.unwrap();
-        let end = Instant::now() + PATIENCE;
-        loop {
-            assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
-            counting.restart().unwrap();
-            assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
-            if counting.so_far().unwrap().of("get") == 0 {
-                break;
-            }
-            assert!(Instant::now() < end, "the near cache keeps no copies with {forbidden}");
-            sleep(Duration::from_millis(5)).await;
-        }
+        wait_for_copy_of_a(&cache, &mut counting, &format!("the near cache keeps no copies with {forbidden}")).await;
     }
 }

@@ -101,7 +101,7 @@ fn idle_opener_holds_up_nothing_on_a_cluster() {
 fn write_survives_the_end_of_the_opener_on_the_same_connection() {
     let (server, opener, other) = (Server::start().unwrap(), runtime(), runtime());
     let proxy = Proxy::start(server.port()).unwrap();
-    let cache = cache(&open(&opener, &format!("redis://127.0.0.1:{}", proxy.port())));
+    let cache = cache(&open(&opener, &proxy.url()));
     proxy.delay(MOMENT);
     let mut write = Box::pin(cache.set("key", &1, None));
     let early = run(&other, async { timeout(MOMENT / 10, &mut write).await });
@@ -189,7 +189,7 @@ fn release_for_an_idle_runtime_leaves_that_runtime_its_connection() {
 fn release_for_an_idle_runtime_follows_its_abandoned_write() {
     let (server, idle) = (Server::start().unwrap(), runtime());
     let proxy = Proxy::start(server.port()).unwrap();
-    let store = open(&idle, &format!("redis://127.0.0.1:{}", proxy.port()));
+    let store = open(&idle, &proxy.url());
     let carts = Caches::new(store.clone()).cache("carts").compressor("none").open().unwrap();
     proxy.throttle(200_000);
     run(&idle, async {

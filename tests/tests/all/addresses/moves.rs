@@ -9,15 +9,11 @@ use super::*;
 use crate::attempts::{Attempts, next_but_calls};
 use crate::fixtures::demote;
 
-fn url(address: &Proxy) -> String {
-    format!("redis://127.0.0.1:{}", address.port())
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewals_and_subscriptions_move_with_the_requests() {
     let (old, new) = primary_and_replica();
     let address = Proxy::start(old.port()).unwrap();
-    let store = open(&url(&address)).await;
+    let store = open(&address.url()).await;
     let locks = Locks::new(store.clone());
     let mut watch = store.watch(&LockKeys::new(&Prefix::default(), "watched").unwrap()).await.unwrap();
     let before = locks.lock("before").acquire().await.unwrap();
@@ -39,7 +35,7 @@ async fn renewals_and_subscriptions_move_with_the_requests() {
 async fn demoted_server_cannot_end_a_lock() {
     let (old, new) = primary_and_replica();
     let address = Proxy::start(old.port()).unwrap();
-    let guard = Locks::new(open(&url(&address)).await).lock("job").lease(600 * SECOND).acquire().await.unwrap();
+    let guard = Locks::new(open(&address.url()).await).lock("job").lease(600 * SECOND).acquire().await.unwrap();
     guard.renew().await.unwrap();
     until("the replica to have the lock", || Ok(new.command::<bool>(&["EXISTS", "job"])?.then_some(()))).unwrap();
     new.command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
@@ -77,7 +73,7 @@ async fn grant_does_not_reach_a_waiter_that_listens_at_a_replica() {
 async fn process_follows_an_address_although_the_old_server_keeps_running() {
     let (old, new) = (Server::start().unwrap(), Server::start().unwrap());
     let address = Proxy::start(old.port()).unwrap();
-    let locks = Locks::new(open(&url(&address)).await);
+    let locks = Locks::new(open(&address.url()).await);
     let guard = locks.lock("job").lease(6 * SECOND).acquire().await.unwrap();
     guard.renew().await.unwrap();
     address.lead_to(new.port());
@@ -89,7 +85,7 @@ async fn process_follows_an_address_although_the_old_server_keeps_running() {
 async fn address_that_also_leads_to_a_replica_does_not_take_the_process_from_its_primary() {
     let (primary, replica) = primary_and_replica();
     let address = Proxy::start(primary.port()).unwrap();
-    let locks = Locks::new(open(&url(&address)).await);
+    let locks = Locks::new(open(&address.url()).await);
     address.lead_to(replica.port());
     let guard = locks.lock("job").lease(3 * SECOND).acquire().await.unwrap();
     guard.while_held(sleep(4 * SECOND)).await.unwrap();
@@ -117,7 +113,7 @@ async fn loss_names_a_restart_only_if_there_was_one() {
 async fn locks_are_renewed_where_they_are_taken_although_servers_do_not_tell_who_they_are() {
     let [old, new] = [(); 2].map(|()| anonymous_server());
     let address = Proxy::start(old.port()).unwrap();
-    let locks = Locks::new(open(&url(&address)).await);
+    let locks = Locks::new(open(&address.url()).await);
     address.lead_to(new.port());
     assert!(!locks.lock("first").acquire().await.unwrap().held().await.unwrap(), "it was taken on the old server");
     assert!(locks.lock("second").acquire().await.unwrap().held().await.unwrap());

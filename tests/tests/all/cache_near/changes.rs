@@ -100,7 +100,7 @@ fn write_through_any_handle_of_the_same_caches_is_read_at_once() {
     let server = Server::start().unwrap();
     let proxy = bellwether_tests::Proxy::start(server.port()).unwrap();
     let working = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let url = format!("redis://127.0.0.1:{}", proxy.port());
+    let url = proxy.url();
     let store = working.block_on(StoreBuilder::new(url).response_timeout(PATIENCE).open()).unwrap();
     let limits = NearLimits { age: OLD, ..NearLimits::default() };
     let caches = Caches::new(store).with_near_limits(limits);

@@ -19,7 +19,7 @@ const SLACK: Duration = Duration::from_millis(1500);
 async fn silent_connection_ends_copies_until_there_is_another() {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
-    let here = cache(&format!("redis://127.0.0.1:{}", proxy.port()), true, OLD).await;
+    let here = cache(&proxy.url(), true, OLD).await;
     let there = cache(&server.url(), false, OLD).await;
     let mut counting = Counting::on(&server).unwrap();
     for round in 0..2 {

@@ -69,9 +69,9 @@ async fn cluster_node_that_steps_down_unnoticed_ends_all_copies() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changed_host_name_moves_requests_and_tracking_together() {
     let old = Server::start().unwrap();
-    let new = Server::start_with(ServerOptions { replica_of: Some(old.port()), ..ServerOptions::default() }).unwrap();
+    let new = Server::start_with(ServerOptions::following(old.port())).unwrap();
     let name = Proxy::start(old.port()).unwrap();
-    let here = cache(&format!("redis://127.0.0.1:{}", name.port()), true, OLD).await;
+    let here = cache(&name.url(), true, OLD).await;
     let there = cache(&new.url(), false, OLD).await;
     here.set("a", &1, None).await.unwrap();
     wait_for_copy(&here, "a", &[&old]).await;
@@ -88,7 +88,7 @@ async fn changed_host_name_moves_requests_and_tracking_together() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_is_asked_to_track_again_with_growing_pauses() {
     let primary = Server::start().unwrap();
-    let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap();
+    let replica = Server::start_with(ServerOptions::following(primary.port())).unwrap();
     let here = cache(&replica.url(), true, OLD).await;
     let begun = Instant::now();
     assert_eq!(read(&here, "a").await, None);

@@ -8,8 +8,7 @@ use bellwether_tests::{Server, until};
 
 #[test]
 fn copy_is_not_served_while_its_tracking_stands_still() {
-    let (server, runtime) =
-        (Server::start().unwrap(), tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
+    let (server, runtime) = (Server::start().unwrap(), crate::fixtures::runtime());
     let store = runtime.block_on(StoreBuilder::new(server.url()).open()).unwrap();
     let cache = Caches::new(store).cache("rights").near(true).open().unwrap();
     let get = || runtime.block_on(cache.get::<bool>("key")).unwrap();

@@ -20,9 +20,9 @@ const PAIR_ENTRIES: u64 = 5_000;
 impl Pair {
     async fn start() -> Self {
         let old = Server::start().unwrap();
-        let new = Server::start_with(ServerOptions { replica_of: Some(old.port()), ..ServerOptions::default() }).unwrap();
+        let new = Server::start_with(ServerOptions::following(old.port())).unwrap();
         let name = Proxy::start(old.port()).unwrap();
-        let address = format!("redis://127.0.0.1:{}", name.port());
+        let address = name.url();
         let store = StoreBuilder::new(&address).open().await.unwrap();
         let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
         cache.set_many((0..PAIR_ENTRIES).map(|n| (n.to_string(), n)), None).await.unwrap();

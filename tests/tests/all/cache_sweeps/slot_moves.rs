@@ -57,12 +57,7 @@ impl<F: Fn()> MidScan<F> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scan_finds_keys_of_a_slot_that_moved_to_a_scanned_node() {
-    let shards = TwoShards::start().await;
-    let to = |key: &str| shards.cluster.primary_of(key).unwrap();
-    // The slot moves to the node of `{b}`.
-    let mid_scan = MidScan::new(|| shards.cluster.begin_move_to("{a}", to("{b}")).unwrap().finish().unwrap());
+async fn scan_finds_all_keys(shards: &TwoShards, mid_scan: MidScan<impl Fn() + Sync>) {
     let scanned = scan(&*shards.store, |rest| mid_scan.on_key(rest)).await.unwrap();
     assert!(mid_scan.done.into_inner());
     assert_eq!(scanned.len() as u64, KEYS + OTHERS);
@@ -70,6 +65,15 @@ async fn scan_finds_keys_of_a_slot_that_moved_to_a_scanned_node() {
         scanned.iter().all(|(key, times)| *times == 1 || !key.contains("{b}")),
         "keys of slots that did not move should appear once"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scan_finds_keys_of_a_slot_that_moved_to_a_scanned_node() {
+    let shards = TwoShards::start().await;
+    let to = |key: &str| shards.cluster.primary_of(key).unwrap();
+    // The slot moves to the node of `{b}`.
+    let mid_scan = MidScan::new(|| shards.cluster.begin_move_to("{a}", to("{b}")).unwrap().finish().unwrap());
+    scan_finds_all_keys(&shards, mid_scan).await;
 
     // The slot moves on to a node without keys, which the scan has finished at once.
     let free = shards.cluster.primaries().unwrap().into_iter().find(|node| node.port() != to("{a}").port()).unwrap();
@@ -88,13 +92,7 @@ async fn scan_finds_keys_of_a_slot_that_is_moving_to_a_scanned_node() {
     let shards = TwoShards::start().await;
     let moving = shards.cluster.begin_move_to("{a}", shards.cluster.primary_of("{b}").unwrap()).unwrap();
     let mid_scan = MidScan::new(|| moving.move_keys().unwrap());
-    let scanned = scan(&*shards.store, |rest| mid_scan.on_key(rest)).await.unwrap();
-    assert!(mid_scan.done.into_inner());
-    assert_eq!(scanned.len() as u64, KEYS + OTHERS);
-    assert!(
-        scanned.iter().all(|(key, times)| *times == 1 || !key.contains("{b}")),
-        "keys of slots that did not move should appear once"
-    );
+    scan_finds_all_keys(&shards, mid_scan).await;
     let deleted = shards.store.delete_matching("sweep:", &Glob::any(), &|_| true).await.unwrap();
     assert_eq!((shards.left(), deleted), (0, KEYS + OTHERS));
 }

@@ -7,13 +7,6 @@ use bellwether::store::{Entry, Store};
 
 use super::*;
 
-async fn vacancy(cache: &Cache, tags: &[&str]) -> bellwether::cache::Vacancy {
-    match cache.with_tags(tags).unwrap().lookup::<u8>("a", Duration::ZERO).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?} instead of a vacancy"),
-    }
-}
-
 /// A value that was computed before its tag was invalidated is not stored, even if `clear` removed the tag in between.
 async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
     let caches = Caches::new(store.clone());
@@ -21,7 +14,7 @@ async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
     let key = here.entry_key("a").await.unwrap();
     for (named, found) in [(&["x"][..], &[][..]), (&[], &["x"])] {
         there.with_tags(["x"]).unwrap().set("b", &1, Some(LONG)).await.unwrap();
-        let kept = vacancy(&here, named).await;
+        let kept = vacancy(&here, "a", named).await;
         // The clock of a memory store is paused, and the claim and the invalidation need different times.
         sleep(Duration::from_millis(1)).await;
         assert!(there.invalidate_tag("x").await.unwrap());
@@ -34,12 +27,12 @@ async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
         assert_eq!(there.get::<u8>("a").await.unwrap(), None);
 
         // Here `clear` deletes the placeholder, and the claim with it.
-        let kept = vacancy(&here, named).await;
+        let kept = vacancy(&here, "a", named).await;
         there.clear().await.unwrap();
         assert!(!kept.fill_tagged(&3, None, found).await.unwrap());
         // A computation that begins after `clear` is stored.
         let end = Instant::now() + PATIENCE;
-        while !vacancy(&here, named).await.fill_tagged(&4, Some(LONG), found).await.unwrap() {
+        while !vacancy(&here, "a", named).await.fill_tagged(&4, Some(LONG), found).await.unwrap() {
             // With a slow reply, the store cannot tell which came first, and rejects the value.
             assert!(Instant::now() < end, "a value computed after `clear` is never stored");
         }
@@ -50,7 +43,7 @@ async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
     // `delete_pattern` deletes entries only. Tags stay, and running computations are void as after any `delete`.
     let tagged = here.with_tags(["x"]).unwrap();
     tagged.set("b", &1, Some(LONG)).await.unwrap();
-    let kept = vacancy(&here, &["x"]).await;
+    let kept = vacancy(&here, "a", &["x"]).await;
     assert_eq!(there.delete_pattern("*").await.unwrap(), 1);
     assert!(!kept.fill(&2, None).await.unwrap());
     assert!(there.invalidate_tag("x").await.unwrap(), "`delete_pattern` should keep tags");

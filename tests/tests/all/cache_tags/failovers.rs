@@ -34,13 +34,6 @@ async fn read(cache: &Cache, key: &str) -> Option<u8> {
     retry_until_available(async || cache.get(key).await).await
 }
 
-async fn vacancy(cache: &Cache, key: &str, tag: Option<&str>) -> Vacancy {
-    match cache.with_tags(tag).unwrap().lookup::<u8>(key, Duration::ZERO).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?} instead of a vacancy"),
-    }
-}
-
 async fn filled(vacancy: &Vacancy, tag: Option<&str>) -> bool {
     let (tags, fills) = (Vec::from_iter(tag.map(str::to_owned)), [(vacancy, Bytes::from_static(&[7]))]);
     let fill = async || contract::fill(&fills, WriteOptions { expire: Some(LONG), tags: &tags }).await.remove(0);
@@ -70,8 +63,8 @@ async fn invalidated_entries_stay_invalid(
 ) {
     here.with_tags([before]).unwrap().set("a", &1, Some(LONG)).await.unwrap();
     here.with_tags([after]).unwrap().set("b", &1, Some(LONG)).await.unwrap();
-    let (named, found) = (vacancy(here, "c", Some(before)).await, vacancy(here, "d", None).await);
-    let (named_never, found_never) = (vacancy(here, "e", Some(never)).await, vacancy(here, "f", None).await);
+    let (named, found) = (vacancy(here, "c", &[before]).await, vacancy(here, "d", &[]).await);
+    let (named_never, found_never) = (vacancy(here, "e", &[never]).await, vacancy(here, "f", &[]).await);
     assert!(here.invalidate_tag(before).await.unwrap());
     for tag in [before, after, never] {
         copied(&key_of_tag(here, tag));
@@ -169,7 +162,7 @@ async fn tag_lost_in_a_failover_invalidates_its_entries() {
 
     replicas[0].cut_off().unwrap();
     here.with_tags([&lost]).unwrap().set("a", &1, Some(LONG)).await.unwrap();
-    let named = vacancy(&here, "c", Some(&lost)).await;
+    let named = vacancy(&here, "c", &[&lost]).await;
     // The replica has this tag, but misses that it was invalidated and used again.
     assert!(here.invalidate_tag(&kept).await.unwrap());
     here.with_tags([&kept]).unwrap().set("d", &1, Some(LONG)).await.unwrap();

@@ -25,6 +25,13 @@ async fn caches(url: &str) -> Caches {
     Caches::new(StoreBuilder::new(url).response_timeout(Duration::from_secs(20)).open().await.unwrap())
 }
 
+async fn vacancy(cache: &Cache, key: &str, tags: &[&str]) -> bellwether::cache::Vacancy {
+    match cache.with_tags(tags).unwrap().lookup::<u8>(key, Duration::ZERO).await.unwrap() {
+        Found::Vacant(vacancy) => vacancy,
+        other => panic!("{other:?} instead of a vacancy"),
+    }
+}
+
 async fn cache(url: &str, settings: CacheSettings) -> Cache {
     caches(url).await.cache("pages").settings(settings).open().unwrap()
 }

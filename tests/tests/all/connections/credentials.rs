@@ -47,11 +47,7 @@ async fn password_that_changes_is_read_again() {
     std::fs::write(&file, "the next one\r\n").unwrap();
     run(&mut admin, &["CONFIG", "SET", "requirepass", "the next one"]);
     run(&mut admin, &["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
-    let begun = Instant::now();
-    while let Err(why) = store.check().await {
-        assert!(begun.elapsed() < PATIENCE, "{why}");
-        sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_check_passes(&*store).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

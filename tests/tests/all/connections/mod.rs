@@ -28,6 +28,14 @@ async fn works(builder: StoreBuilder) -> Arc<dyn Store> {
     store
 }
 
+async fn wait_until_check_passes(store: &dyn Store) {
+    let begun = Instant::now();
+    while let Err(why) = store.check().await {
+        assert!(begun.elapsed() < PATIENCE, "{why}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// Returns the reason why a store cannot be opened.
 async fn refusal(builder: StoreBuilder) -> UnavailableReason {
     match builder.open().await.unwrap_err() {
@@ -53,6 +61,6 @@ async fn server_is_reached_by_its_unix_socket() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxy_that_hangs_up_is_named_as_a_cause() {
     let proxy = bellwether_tests::Proxy::start(bellwether_tests::process::free_port().unwrap()).unwrap();
-    let why = refusal(builder(&format!("redis://127.0.0.1:{}", proxy.port()))).await.to_string();
+    let why = refusal(builder(&proxy.url())).await.to_string();
     assert!(why.contains("proxy") && why.contains("HELLO"), "{why}");
 }

@@ -100,11 +100,7 @@ async fn certificates_that_are_replaced_are_read_again() {
     }
     proxy.lead_to(new.port());
     proxy.disconnect();
-    let begun = Instant::now();
-    while let Err(why) = store.check().await {
-        assert!(begun.elapsed() < PATIENCE, "{why}");
-        sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_check_passes(&*store).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

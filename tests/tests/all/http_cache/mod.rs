@@ -154,7 +154,7 @@ async fn http_cache_hit_costs_one_get_or_nothing() {
 
 #[test]
 fn http_cache_claim_ends_although_the_runtime_that_is_to_store_the_response_idles() {
-    let (server, idle) = (Server::start().unwrap(), tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
+    let (server, idle) = (Server::start().unwrap(), crate::fixtures::runtime());
     let options = HttpCacheOptions::default().max_wait(5 * WORK);
     let process = idle.block_on(Process::start(&server, options, &Arc::default()));
     idle.block_on(process.get("/plain"));

@@ -159,11 +159,11 @@ fn play_caller_and_exit(order: &str) -> ! {
 fn play_table(share: usize, at_once: usize) {
     let seed = env::var("LEAVING_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
     let server = Server::start().unwrap();
-    let replica = Server::start_with(ServerOptions { replica_of: Some(server.port()), ..ServerOptions::default() }).unwrap();
+    let replica = Server::start_with(ServerOptions::following(server.port())).unwrap();
     until("a replica", || Ok(replica.command::<String>(&["INFO"])?.contains("master_link_status:up").then_some(()))).unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
     proxy.delay(DELAY);
-    let url = &format!("redis://127.0.0.1:{}", proxy.port());
+    let url = &proxy.url();
     let cases = Case::all(seed).into_iter().enumerate().filter(|(_, case)| case.exception().is_none());
     let mut scenes: Vec<_> = cases.map(|(number, case)| Scene { seed, number, case, url }).collect();
     fastrand::Rng::with_seed(seed).shuffle(&mut scenes);

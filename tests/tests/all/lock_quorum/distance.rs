@@ -27,7 +27,7 @@ async fn free_quorum_lock_is_granted_by_a_distant_primary_with_replicas() {
     let replicas = [(); 2].map(|()| replica_behind_proxy(&primary));
     let address = Proxy::start(primary.port()).unwrap();
     replicas.iter().map(|(_, address)| address).chain([&address]).for_each(|address| address.delay(WAY));
-    free_lock_is_granted(&format!("redis://127.0.0.1:{}", address.port())).await;
+    free_lock_is_granted(&address.url()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

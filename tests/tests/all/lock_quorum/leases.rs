@@ -46,7 +46,7 @@ async fn guard_is_lost_before_a_replica_with_a_fast_clock_drops_the_lock() {
 async fn lock_with_a_link() -> (LockHandle, Proxy, [Server; 2]) {
     let primary = Server::start().unwrap();
     let link = Proxy::start(primary.port()).unwrap();
-    let replica = Server::start_with(ServerOptions { replica_of: Some(link.port()), ..ServerOptions::default() }).unwrap();
+    let replica = Server::start_with(ServerOptions::following(link.port())).unwrap();
     redis::pipe().set("followed", 1).cmd("WAIT").arg(1).arg(0).exec(&mut primary.connection().unwrap()).unwrap();
     let lock = lock(&locks(&primary.url()).await, Kind::Quorum);
     lock.acquire().await.unwrap().release().await.unwrap();

@@ -90,7 +90,7 @@ async fn two_replicas_that_announce_one_address_count_as_two() {
 async fn promoted_replica_neither_confirms_for_the_old_primary_nor_counts_as_its_own_replica() {
     let (primary, replicas) = primary_with(2);
     let address = Proxy::start(primary.port()).unwrap();
-    let locks = locks(&format!("redis://127.0.0.1:{}", address.port())).await;
+    let locks = locks(&address.url()).await;
     let guard = lock(&locks, Kind::Quorum).acquire_within(LONG).await.unwrap().unwrap();
     replicas[0].command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
     assert!(guard.renew().await.is_err());

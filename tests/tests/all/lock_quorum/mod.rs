@@ -62,10 +62,7 @@ fn cut_off(primary: &Server, replica: &Server) {
 /// Starts a primary with replicas.
 fn primary_with(replicas: usize) -> (Server, Vec<Server>) {
     let primary = Server::start().unwrap();
-    let replica = |_| {
-        let options = ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() };
-        Server::start_with(options).unwrap()
-    };
+    let replica = |_| Server::start_with(ServerOptions::following(primary.port())).unwrap();
     let replicas: Vec<_> = (0..replicas).map(replica).collect();
     until("the replicas to follow", || {
         let role: (String, u64, Vec<redis::Value>) = primary.command(&["ROLE"])?;
@@ -90,7 +87,7 @@ fn replica_behind_proxy(primary: &Server) -> (Server, Proxy) {
 
 /// Adds a replica that announces this port, and waits until it follows.
 fn replica_announcing(primary: &Server, port: u16) -> Server {
-    let options = ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() };
+    let options = ServerOptions::following(primary.port());
     let replica = Server::start_with(options.with(&["replica-announce-port", &port.to_string()])).unwrap();
     until("the replica to load the data", || Ok(replica.command::<String>(&["INFO"])?.contains("link_status:up").then_some(())))
         .unwrap();

@@ -145,7 +145,7 @@ async fn full_server_refuses_batched_attempts_and_runs_batched_releases() {
 async fn batch_whose_reply_is_lost_is_repeated_with_the_same_outcome() {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
-    let locks = in_batches(open(&format!("redis://127.0.0.1:{}", proxy.port())).await, &server).await;
+    let locks = in_batches(open(&proxy.url()).await, &server).await;
     let cut_when_held = async |count: u64| {
         let held = "local n = 0 for name = 0, 63 do n = n + redis.call('EXISTS', name) end return n";
         while server.command::<u64>(&["EVAL", held, "0"]).unwrap() != count {

@@ -48,10 +48,7 @@ async fn contend(held: &LockHandle, wanted: &LockHandle, meanwhile: impl FnOnce(
     let holder = take(held).await;
     tokio::time::sleep(SETTLE).await;
     meanwhile();
-    let waiter = tokio::spawn({
-        let wanted = wanted.clone();
-        async move { wanted.acquire().await.unwrap() }
-    });
+    let waiter = spawn_acquire(wanted.clone());
     tokio::time::sleep(SETTLE).await;
     holder.release().await.unwrap();
     waiter.await.unwrap()
@@ -110,8 +107,7 @@ async fn local_handoff_is_one_round_trip_and_gives_the_full_lease() {
     // A waiter that is polled late confirms its lease, as on a busy machine. So one turn has to show the least cost.
     let mut least: Option<Commands> = None;
     for _ in 0..5 {
-        let wanted = lock.clone();
-        let waiter = tokio::spawn(async move { wanted.acquire().await.unwrap() });
+        let waiter = spawn_acquire(lock.clone());
         tokio::time::sleep(SETTLE).await;
         counting.restart().unwrap();
         holder.release().await.unwrap();

@@ -16,7 +16,7 @@ const AHEAD: u64 = 4_000_000_000_000_000;
 fn wait_with_many_callers_and_die(server: &Server, queue: &'static str, lock: fn(&Locks) -> LockHandle) {
     let (url, (end, ended)) = (server.url(), oneshot::channel());
     let dead = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = crate::fixtures::runtime();
         runtime.block_on(async {
             let locks = Locks::new(StoreBuilder::new(&url).open().await.unwrap());
             let wanted = lock(&locks);

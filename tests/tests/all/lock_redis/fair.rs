@@ -130,7 +130,7 @@ async fn waiters_of_a_dead_process_are_skipped() {
     // A runtime that ends with all its connections stands for a process that dies without a notice.
     let (url, (end, ended)) = (server.url(), tokio::sync::oneshot::channel());
     let dead = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = crate::fixtures::runtime();
         runtime.block_on(async {
             let locks = Locks::new(StoreBuilder::new(&url).open().await.unwrap());
             let lock = fair(&locks, 20 * SECOND);

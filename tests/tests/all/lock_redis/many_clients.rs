@@ -12,10 +12,7 @@ async fn release_notifies_a_waiter_in_another_process_at_once() {
     let (here, there) = (locks(&server).await, locks(&server).await);
     let mut guard = lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
     for (from, to) in [(&here, &there), (&there, &here)] {
-        let waiter = tokio::spawn({
-            let lock = lock(to, 60 * SECOND, true);
-            async move { lock.acquire().await.unwrap() }
-        });
+        let waiter = spawn_acquire(lock(to, 60 * SECOND, true));
         let (next, took) = timed_slowly(async {
             somebody_waits_on_this_thread(&server).await;
             assert!(!waiter.is_finished());

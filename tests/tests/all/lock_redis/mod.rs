@@ -50,6 +50,11 @@ fn lock(locks: &Locks, lease: Duration, renew: bool) -> LockHandle {
     locks.lock("lock").lease(lease).renew(renew).retry(retry)
 }
 
+/// Acquires the lock in a task of its own.
+fn spawn_acquire(lock: LockHandle) -> tokio::task::JoinHandle<bellwether::lock::Guard> {
+    tokio::spawn(async move { lock.acquire().await.unwrap() })
+}
+
 /// Waits until the wait queue of the lock `lock` has this many places.
 fn places_are_taken(server: &Server, count: u64) {
     until("the waiters to have places in the queue", || Ok((places(server) == count).then_some(()))).unwrap();

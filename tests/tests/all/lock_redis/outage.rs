@@ -45,10 +45,7 @@ async fn waiter_survives_a_restart_of_the_server() {
     let mut server = Server::start().unwrap();
     let (here, there) = (impatient(&server).await, impatient(&server).await);
     let _holder = lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
-    let waiter = tokio::spawn({
-        let lock = lock(&there, 60 * SECOND, true);
-        async move { lock.acquire().await.unwrap() }
-    });
+    let waiter = spawn_acquire(lock(&there, 60 * SECOND, true));
     somebody_waits(&server);
     server.kill();
     tokio::time::sleep(300 * MS).await;
@@ -63,10 +60,7 @@ async fn waiter_survives_a_paused_server() {
     let server = Server::start().unwrap();
     let (here, there) = (impatient(&server).await, impatient(&server).await);
     let holder = lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
-    let waiter = tokio::spawn({
-        let lock = lock(&there, 60 * SECOND, true);
-        async move { lock.acquire().await.unwrap() }
-    });
+    let waiter = spawn_acquire(lock(&there, 60 * SECOND, true));
     somebody_waits(&server);
     server.pause().unwrap();
     assert!(matches!(holder.release().await, Err(Error::Unavailable(_))));

@@ -59,8 +59,7 @@ async fn renewals_do_not_wait_behind_a_large_value() {
     server.command::<()>(&["SETRANGE", "large", "4000000", "x"]).unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
     proxy.throttle(1_000_000);
-    let store =
-        StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).response_timeout(60 * SECOND).open().await.unwrap();
+    let store = StoreBuilder::new(proxy.url()).response_timeout(60 * SECOND).open().await.unwrap();
     let guard = Locks::new(store.clone()).lock("lock").lease(LEASE).acquire().await.unwrap();
     guard.while_held(store.get("large")).await.unwrap().unwrap();
     guard.release().await.unwrap();
@@ -79,8 +78,7 @@ async fn renewals_use_the_shared_connection_if_the_server_takes_no_other() {
 /// A primary with two replicas, and a quorum lock that has not been renewed yet.
 async fn held_with_quorum(lease: Duration) -> (Server, [Server; 2], bellwether::lock::Guard) {
     let primary = Server::start_with(ServerOptions::default().with(&["repl-diskless-sync-delay", "0"])).unwrap();
-    let replicas = [(); 2]
-        .map(|()| Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap());
+    let replicas = [(); 2].map(|()| Server::start_with(ServerOptions::following(primary.port())).unwrap());
     let online = || Ok((primary.command::<String>(&["INFO", "replication"])?.matches("state=online").count() == 2).then_some(()));
     until("the replicas to follow", online).unwrap();
     let guard = locks(&primary).await.lock("lock").lease(lease).quorum(Quorum::Majority).acquire().await.unwrap();

@@ -9,7 +9,7 @@ use super::*;
 async fn behind_proxy() -> (Server, Proxy, Arc<dyn Store>) {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
-    let store = StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).open().await.unwrap();
+    let store = StoreBuilder::new(proxy.url()).open().await.unwrap();
     (server, proxy, store)
 }
 
@@ -80,7 +80,7 @@ async fn holder_that_the_store_has_kept_beyond_its_known_lease_releases_its_lock
 #[test]
 fn connection_for_locks_does_not_depend_on_the_runtime_that_first_needs_it() {
     let service = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let occasional = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let occasional = crate::fixtures::runtime();
     let (_server, proxy, store) = service.block_on(behind_proxy());
     let _uploads = service.block_on(upload(&proxy, &store, 150));
     let lock = Locks::new(store).lock("lock");

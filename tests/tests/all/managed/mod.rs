@@ -13,7 +13,7 @@ use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE, with_limit};
 use bellwether_tests::{Server, ServerOptions, until};
 use tokio::time::{Instant, sleep};
 
-use crate::fixtures::open;
+use crate::fixtures::{open, wait_for_copy_of_a};
 
 mod eviction;
 mod no_touch;
@@ -46,16 +46,7 @@ async fn near_cache_works(server: &Server, store: &Arc<dyn Store>) {
     cache.set("a", &1, None).await.unwrap();
     let mut counting = Counting::on(server).unwrap();
     let end = Instant::now() + PATIENCE;
-    loop {
-        assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
-        counting.restart().unwrap();
-        assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
-        if counting.so_far().unwrap().of("get") == 0 {
-            break;
-        }
-        assert!(Instant::now() < end, "the near cache keeps no copies");
-        sleep(Duration::from_millis(5)).await;
-    }
+    wait_for_copy_of_a(&cache, &mut counting, "the near cache keeps no copies").await;
     near(&open(&server.url()).await).set("a", &2, None).await.unwrap();
     while cache.get::<u32>("a").await.unwrap() != Some(2) {
         assert!(Instant::now() < end, "no invalidation message arrives");
@@ -91,7 +82,7 @@ async fn store_works_on_a_server_that_hides_its_role() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_is_recognised_without_the_command_role() {
     let primary = Server::start().unwrap();
-    let options = ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() };
+    let options = ServerOptions::following(primary.port());
     let replica = Server::start_with(options.with(&["rename-command", "ROLE", "\"\""])).unwrap();
     let cache = near(&open(&replica.url()).await);
     assert_eq!(cache.get::<u32>("a").await.unwrap(), None);
@@ -118,7 +109,7 @@ async fn near_cache_reads_from_a_server_that_forbids_tracking() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_on_a_replica_acquires_the_lock_after_its_promotion() {
     let primary = Server::start().unwrap();
-    let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap();
+    let replica = Server::start_with(ServerOptions::following(primary.port())).unwrap();
     let lock = Locks::new(open(&replica.url()).await).lock("lock");
     match lock.try_acquire().await {
         Err(Error::Unavailable(why)) if why.why == UnavailableReason::ReadOnly => {

@@ -11,7 +11,7 @@ async fn store_follows_a_new_primary_behind_sentinels() {
     let lock = lock("sentinel");
     let mut watch = store.watch(&lock).await.unwrap();
     set.failover().unwrap();
-    recovers(&*store, "key").await;
+    recovers(&*store, "key", PATIENCE).await;
     let first = token();
     assert!(acquired(&store.acquire(&lock, &first, Some(ms(60_000))).await.unwrap()));
     assert_eq!(set.primary().unwrap().command::<String>(&["GET", lock.key()]).unwrap(), first.as_str());
@@ -113,7 +113,7 @@ async fn store_follows_moved_slots_and_new_primaries_of_a_cluster() {
         run_all_operations_during(&store, move || theirs.lock().unwrap().kill_primary_of("cluster").unwrap()).await;
         cluster
     };
-    recovers(&*store, lock.key()).await;
+    recovers(&*store, lock.key(), PATIENCE).await;
     let holder = token();
     assert!(acquired(&store.acquire(&lock, &holder, Some(ms(60_000))).await.unwrap()));
     let mut another = store.watch(&lock).await.unwrap();

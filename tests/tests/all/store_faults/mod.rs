@@ -27,7 +27,7 @@ mod outdated_sentinel;
 mod refusals;
 
 use crate::attempts::{Attempts, next_but_calls};
-use crate::fixtures::{lock, ms, outage, token};
+use crate::fixtures::{lock, ms, outage, recovers, token};
 
 const LIMIT: Duration = Duration::from_secs(1);
 
@@ -67,14 +67,4 @@ fn entry(key: &str, size: usize) -> Entry {
 
 fn acquired(attempt: &Attempt) -> bool {
     matches!(attempt, Attempt::Acquired { .. })
-}
-
-/// Repeats a request until the store answers again.
-async fn recovers(store: &dyn Store, key: &str) {
-    let begin = Instant::now();
-    while let Err(error) = store.get(key).await {
-        assert!(matches!(error, Error::Unavailable(_)), "{error}");
-        assert!(begin.elapsed() < PATIENCE, "after {PATIENCE:?} still: {error}");
-        sleep(Duration::from_millis(10)).await;
-    }
 }

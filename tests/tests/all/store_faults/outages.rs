@@ -22,7 +22,7 @@ async fn paused_server_causes_timeouts_and_works_when_resumed() {
     outage(store.get("key").await);
     assert!(begin.elapsed() < 2 * (LIMIT + SLACK), "{:?}", begin.elapsed());
     server.resume().unwrap();
-    recovers(&*store, "key").await;
+    recovers(&*store, "key", PATIENCE).await;
     // A release with the same token undoes the attempt, whether or not it arrived.
     store.release(&lock, Release::of(&token)).await.unwrap();
     assert!(!store.is_locked(&lock).await.unwrap());

@@ -81,7 +81,7 @@ async fn tls_connection_requires_certificates_on_both_sides() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_is_read_only() {
     let primary = Server::start().unwrap();
-    let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap();
+    let replica = Server::start_with(ServerOptions::following(primary.port())).unwrap();
     let store = open(&replica.url()).await;
     // The replica may be promoted, so the error may be a temporary one.
     let is_read_only = |why: &UnavailableReason| matches!(why, UnavailableReason::ReadOnly | UnavailableReason::Passing(_));

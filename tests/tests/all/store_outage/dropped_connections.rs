@@ -6,7 +6,7 @@ use crate::entry_calls::EntryCalls as _;
 pub(super) async fn behind_proxy() -> (Server, Proxy, Arc<dyn Store>) {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
-    let store = open(&format!("redis://127.0.0.1:{}", proxy.port())).await;
+    let store = open(&proxy.url()).await;
     store.set(&[entry("key")], None).await.unwrap();
     (server, proxy, store)
 }

@@ -20,7 +20,7 @@ mod temporary_states;
 
 use crate::attempts::Attempts;
 use crate::entry_calls::EntryCalls as _;
-use crate::fixtures::{lock, ms, outage};
+use crate::fixtures::{lock, ms, outage, recovers};
 use crate::stepped_clock::{timed, timed_slowly};
 
 /// The response timeout.
@@ -59,11 +59,5 @@ fn all_fail_at_once(store: &dyn Store, key: &str) {
 
 /// Waits until entries can be read again, and returns how long that took.
 async fn wait_until_available(store: &dyn Store, key: &str) -> Duration {
-    let begun = Instant::now();
-    while let Err(error) = store.get(key).await {
-        assert!(matches!(error, Error::Unavailable(_)), "{error}");
-        assert!(begun.elapsed() < BEFORE_TIMEOUTS, "still: {error}");
-        sleep(Duration::from_millis(10)).await;
-    }
-    begun.elapsed()
+    recovers(store, key, BEFORE_TIMEOUTS).await
 }

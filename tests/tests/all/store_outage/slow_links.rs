@@ -40,8 +40,7 @@ async fn abandoned_write_does_not_overtake_the_next_one() {
 async fn connection_on_which_bytes_arrive_is_kept() {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
-    let store =
-        StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).response_timeout(30 * LIMIT).open().await.unwrap();
+    let store = StoreBuilder::new(proxy.url()).response_timeout(30 * LIMIT).open().await.unwrap();
     store.set(&[large(3)], None).await.unwrap();
     proxy.throttle(1_000_000);
     assert_eq!(store.get("key").await.unwrap().unwrap().len(), 3_000_000);

@@ -18,7 +18,7 @@ fn later(after: Duration, action: impl FnOnce() + Send + 'static) -> std::thread
 #[tokio::test]
 async fn replica_that_becomes_the_primary_is_waited_for() {
     let primary = Server::start().unwrap();
-    let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap();
+    let replica = Server::start_with(ServerOptions::following(primary.port())).unwrap();
     let (store, impatient_store) = (store_with_long_timeout(&replica.url()).await, open(&replica.url()).await);
     // The first call waits until its timeout. Later ones fail at once with the same error.
     outage(impatient_store.set(&[entry("key")], None).await);
@@ -52,7 +52,7 @@ async fn host_name_that_still_leads_to_the_old_primary_is_waited_for() {
     let old = Server::start().unwrap();
     let new = Server::start().unwrap();
     let name = Arc::new(Proxy::start(old.port()).unwrap());
-    let store = store_with_long_timeout(&format!("redis://127.0.0.1:{}", name.port())).await;
+    let store = store_with_long_timeout(&name.url()).await;
     store.set(&[entry("before")], None).await.unwrap();
     old.command::<()>(&["REPLICAOF", "127.0.0.1", &new.port().to_string()]).unwrap();
     let (led, port) = (name.clone(), new.port());
@@ -112,7 +112,7 @@ async fn server_with_too_many_clients_is_waited_for() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_repetition_of_a_request_does_not_close_the_connection() {
     let nowhere = bellwether_tests::process::free_port().unwrap();
-    let options = ServerOptions { replica_of: Some(nowhere), ..ServerOptions::default() };
+    let options = ServerOptions::following(nowhere);
     let server = Arc::new(Server::start_with(options).unwrap());
     server.command::<()>(&["CONFIG", "SET", "replica-serve-stale-data", "no"]).unwrap();
     let store = StoreBuilder::new(server.url()).response_timeout(4 * LIMIT).open().await.unwrap();
@@ -135,14 +135,9 @@ async fn last_repetition_of_a_request_does_not_close_the_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusal_of_a_replica_is_reported_if_no_time_is_left_to_connect_again() {
     let nowhere = bellwether_tests::process::free_port().unwrap();
-    let replica = Server::start_with(ServerOptions { replica_of: Some(nowhere), ..ServerOptions::default() }).unwrap();
+    let replica = Server::start_with(ServerOptions::following(nowhere)).unwrap();
     let link = Proxy::start(replica.port()).unwrap();
-    let store = StoreBuilder::new(format!("redis://127.0.0.1:{}", link.port()))
-        .connect_timeout(5 * LIMIT)
-        .response_timeout(5 * LIMIT)
-        .open()
-        .await
-        .unwrap();
+    let store = StoreBuilder::new(link.url()).connect_timeout(5 * LIMIT).response_timeout(5 * LIMIT).open().await.unwrap();
     // The refusal takes three fifths of the request's time, and a new connection would take as long.
     link.delay(LIMIT * 3 / 2);
     let why = outage(store.set(&[entry("key")], None).await);
