@@ -50,28 +50,14 @@ mod tuning;
 mod update;
 mod version;
 
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
+/// The key in the store of the entry `a` of the cache `pages`.
+const KEY: &str = "cache:pages:a";
+
 fn caches() -> Caches {
     Caches::new(Arc::new(MemoryStore::new()))
-}
-
-/// The calls of a guest.
-impl Cache {
-    pub(super) async fn guest_get(&self, key: &str) -> contract::Answer {
-        self.guest_get_many(&[key.to_owned()]).await.remove(0)
-    }
-
-    pub(super) async fn guest_get_many(&self, keys: &[String]) -> Vec<contract::Answer> {
-        contract::get(self, keys, contract::GetOptions::default()).await.unwrap().into_iter().map(Result::unwrap).collect()
-    }
-
-    pub(super) async fn guest_lookup(&self, key: &str, wait: Duration) -> Result<Found<Bytes>, Error> {
-        Ok(self.guest_lookup_many(&[key.to_owned()], wait, &[]).await?.remove(0))
-    }
-
-    async fn guest_lookup_many(&self, keys: &[String], wait: Duration, unreadable: &[u32]) -> Result<Vec<Found<Bytes>>, Error> {
-        let options = contract::LookupOptions { wait: contract::wait_of(wait), ..Default::default() };
-        contract::lookup(self, keys, options, contract::rejecting(unreadable)).await.map(contract::List::into_vec)
-    }
 }
 
 /// The values that a guest gets of its answers.
@@ -81,6 +67,34 @@ pub(super) fn delivered(answers: Vec<contract::Answer>) -> Vec<Option<Bytes>> {
 
 fn cache() -> Cache {
     caches().cache("pages").open().unwrap()
+}
+
+/// The same cache in two processes that share a store.
+fn two(settings: &CacheSettings) -> (Arc<MemoryStore>, [Cache; 2]) {
+    let store = Arc::new(MemoryStore::new());
+    let open = || Caches::new(store.clone()).cache("pages").settings(settings.clone()).open().unwrap();
+    let caches = [open(), open()];
+    (store, caches)
+}
+
+fn both() -> [Cache; 2] {
+    two(&CacheSettings::default()).1
+}
+
+fn herds() -> [Cache; 2] {
+    two(&with_herd(CacheSettings::default())).1
+}
+
+/// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
+fn with_herd(settings: CacheSettings) -> CacheSettings {
+    settings.herd(Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND }).expire(10 * SECOND)
+}
+
+async fn vacancy_of(cache: &Cache, key: &str, wait: Duration) -> Vacancy {
+    match cache.lookup::<u8>(key, wait).await.unwrap() {
+        Found::Vacant(vacancy) => vacancy,
+        other => panic!("{other:?} where {key} should have a vacancy"),
+    }
 }
 
 fn staged(identity: &str, serializer: &str, compressor: &str) -> CacheSettings {
@@ -144,7 +158,7 @@ async fn bytes_are_stored_as_they_are_without_a_serializer() {
     assert_eq!(cache.get_cbor("a", None).await.unwrap().unwrap(), &b"\x45\x00\xffraw"[..]);
     assert_eq!(cache.set("b", "text", None).await, Err(Invalid::NotByteString.into()));
     // An indefinite length means the same byte string.
-    cache.set_cbor("c", Bytes::from_static(b"\x5f\x41a\x41b\xff"), None, None).await.unwrap();
+    cache.set_cbor("c", Bytes::from_static(b"\x5f\x41a\x41b\xff"), None).await.unwrap();
     assert_eq!(cache.get_bytes("c").await.unwrap().unwrap(), &b"ab"[..]);
     // Other serializers store byte strings, too.
     let typed = caches().cache("typed").settings(staged("default", "postcard", "zlib")).open().unwrap();
@@ -249,14 +263,14 @@ async fn many_entries_are_read_written_and_deleted_at_once() {
     assert_eq!(cache.get::<u8>("last").await.unwrap(), Some(2));
     assert_eq!(cache.delete_many(&["last".into(), "last".into(), "none".into()], None).await.unwrap(), 1);
     let content = Some(&b"\x01"[..]);
-    cache.set_many_cbor(vec![("x".into(), Bytes::from_static(b"\x05"))], content, None).await.unwrap();
+    cache.set_many_cbor(vec![("x".into(), Bytes::from_static(b"\x05"))], content).await.unwrap();
     assert_eq!(cache.get_many_cbor(&["x".into()], content).await.unwrap(), [Some(Bytes::from_static(b"\x05"))]);
     assert_eq!(cache.delete_many(&["x".into()], None).await.unwrap(), 0);
     assert_eq!(cache.delete_many(&["x".into()], content).await.unwrap(), 1);
     let none: [&str; 0] = [];
     assert_eq!(cache.get_many::<u8, _>(none).await.unwrap(), []);
     assert_eq!(cache.delete_many(&[], None).await.unwrap(), 0);
-    cache.set_many_cbor(vec![], None, None).await.unwrap();
+    cache.set_many_cbor(vec![], None).await.unwrap();
 }
 
 #[tokio::test]
@@ -354,7 +368,7 @@ async fn value_of_another_type_is_not_reported_as_corrupt() {
     cache.set("a", "text", None).await.unwrap();
     assert!(matches!(cache.get::<u8>("a").await, Err(Error::Invalid(Invalid::Type { .. }))));
     for value in [&b""[..], b"\xff", b"\x01\x01", b"\x61\xff", &[0x81; 200], &vec![0; 1 << 20]] {
-        let answer = cache.set_cbor("a", Bytes::copy_from_slice(value), None, None).await;
+        let answer = cache.set_cbor("a", Bytes::copy_from_slice(value), None).await;
         assert!(matches!(answer, Err(Error::Invalid(Invalid::Cbor { what: "value", .. }))), "{answer:?}");
     }
     assert_eq!(cache.get::<String>("a").await.unwrap().unwrap(), "text");

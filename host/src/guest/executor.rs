@@ -368,6 +368,13 @@ mod tests {
         }
     }
 
+    fn boxed_call<T: Send + 'static>(
+        executor: &CallExecutor,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> futures_util::future::LocalBoxFuture<'_, Result<T, CallAborted>> {
+        Box::pin(run_call(executor, Box::pin(work)))
+    }
+
     #[tokio::test]
     async fn call_that_is_ready_at_once_needs_no_task() {
         let here = std::thread::current().id();
@@ -379,14 +386,11 @@ mod tests {
         let (first, second) = (oneshot::channel::<()>(), oneshot::channel());
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let executor = CallExecutor::default();
-        let mut work = Box::pin(run_call(
-            &executor,
-            Box::pin(async move {
-                first.1.await.unwrap();
-                sender.send(()).unwrap();
-                second.1.await.unwrap()
-            }),
-        ));
+        let mut work = boxed_call(&executor, async move {
+            first.1.await.unwrap();
+            sender.send(()).unwrap();
+            second.1.await.unwrap()
+        });
         assert!(futures_util::poll!(work.as_mut()).is_pending());
         first.0.send(()).unwrap();
         receiver.recv().await.unwrap();
@@ -417,13 +421,10 @@ mod tests {
         let held = Arc::new(());
         let theirs = Arc::clone(&held);
         let executor = CallExecutor::default();
-        let mut work = Box::pin(run_call(
-            &executor,
-            Box::pin(async move {
-                std::future::pending::<()>().await;
-                drop(theirs);
-            }),
-        ));
+        let mut work = boxed_call(&executor, async move {
+            std::future::pending::<()>().await;
+            drop(theirs);
+        });
         assert!(futures_util::poll!(work.as_mut()).is_pending());
         tokio::task::yield_now().await;
         drop(work);
@@ -436,13 +437,10 @@ mod tests {
         let held = Arc::new(());
         let theirs = Arc::clone(&held);
         let executor = CallExecutor::default();
-        let mut work = Box::pin(run_call(
-            &executor,
-            Box::pin(async move {
-                gone.await.unwrap();
-                theirs
-            }),
-        ));
+        let mut work = boxed_call(&executor, async move {
+            gone.await.unwrap();
+            theirs
+        });
         assert!(futures_util::poll!(work.as_mut()).is_pending());
         go.send(()).unwrap();
         tokio::task::yield_now().await;
@@ -455,13 +453,10 @@ mod tests {
     async fn call_that_panics_is_an_error() {
         let (go, gone) = oneshot::channel::<()>();
         let executor = CallExecutor::default();
-        let mut work = Box::pin(run_call(
-            &executor,
-            Box::pin(async move {
-                gone.await.unwrap();
-                panic!("on purpose")
-            }),
-        ));
+        let mut work = boxed_call(&executor, async move {
+            gone.await.unwrap();
+            panic!("on purpose")
+        });
         assert!(futures_util::poll!(work.as_mut()).is_pending());
         go.send(()).unwrap();
         let answer: Result<(), CallAborted> = work.await;

@@ -62,3 +62,13 @@ pub(crate) fn command_around(imports: &str, module: &str) -> String {
         )"#
     )
 }
+
+/// Bytes that look random, and are the same each time.
+pub(crate) fn noise(seed: u32, count: usize) -> Vec<u8> {
+    let mut state = u64::from(seed) + 1;
+    let next = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        state.to_be_bytes()[0]
+    };
+    std::iter::repeat_with(next).take(count).collect()
+}

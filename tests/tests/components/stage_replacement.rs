@@ -94,6 +94,13 @@ fn wasm(number: u8) -> Wasm {
     Wasm::named(format!("build {number}"), build(number))
 }
 
+/// A runtime that has this build as the stage `mine`, and its store.
+async fn with_build(number: u8, options: StageOptions) -> (Arc<MemoryStore>, Runtime) {
+    let store = Arc::new(MemoryStore::new());
+    let builder = builder().store(StoreChoice::Opened(store.clone())).stage_with("mine", wasm(number), options);
+    (store, builder.build().await.unwrap())
+}
+
 fn open(runtime: &Runtime, stage: &str) -> Cache {
     runtime.caches().cache("pages").serializer(stage).compressor(stage).open().unwrap()
 }
@@ -109,13 +116,7 @@ async fn written_by(store: &MemoryStore, key: &str) -> ([u8; 2], String) {
 
 #[tokio::test]
 async fn replaced_stage_is_used_by_open_caches() {
-    let store = Arc::new(MemoryStore::new());
-    let runtime = builder()
-        .store(StoreChoice::Opened(store.clone()))
-        .stage_with("mine", wasm(1), StageOptions::default().format("a"))
-        .build()
-        .await
-        .unwrap();
+    let (store, runtime) = with_build(1, StageOptions::default().format("a")).await;
     let native = open(&runtime, "mine");
     let tenant = open(&runtime, "mine");
     native.set_bytes("one", &VALUE, None).await.unwrap();
@@ -139,13 +140,7 @@ async fn replaced_stage_is_used_by_open_caches() {
 
 #[tokio::test]
 async fn stage_stays_as_it_is_if_the_new_build_cannot_replace_it() {
-    let store = Arc::new(MemoryStore::new());
-    let runtime = builder()
-        .store(StoreChoice::Opened(store.clone()))
-        .stage_with("mine", wasm(1), StageOptions::default())
-        .build()
-        .await
-        .unwrap();
+    let (_, runtime) = with_build(1, StageOptions::default()).await;
     let cache = open(&runtime, "mine");
     cache.set_bytes("a", &VALUE, None).await.unwrap();
     let only_lz4 = compiled("example-lz4");
@@ -201,13 +196,7 @@ fn cbor(bytes: &[u8]) -> Bytes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn operations_in_flight_never_mix_two_builds() {
     assert_eq!(cbor(&VALUE).len(), CBOR);
-    let store = Arc::new(MemoryStore::new());
-    let runtime = builder()
-        .store(StoreChoice::Opened(store.clone()))
-        .stage_with("mine", wasm(0), StageOptions::default().format("a"))
-        .build()
-        .await
-        .unwrap();
+    let (store, runtime) = with_build(0, StageOptions::default().format("a")).await;
     let cache = open(&runtime, "mine");
     let replace = async {
         for number in 1..=60 {

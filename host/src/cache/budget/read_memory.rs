@@ -407,7 +407,7 @@ mod tests {
     async fn entries_that_arrive_with_a_claim_wait_for_memory() {
         let caches = caches(100 * KIB);
         let [reader, writer] = [(); 2].map(|()| caches.cache("pages").open().unwrap());
-        let Found::Vacant(vacancy) = writer.lookup_cbor("a", None, Duration::ZERO).await.unwrap() else { panic!("a is set") };
+        let Found::Vacant(vacancy) = writer.guest_lookup("a", Duration::ZERO).await.unwrap() else { panic!("a is set") };
         let waiting = tokio::spawn(async move { reader.guest_lookup("a", Duration::from_mins(1)).await });
         sleep(Duration::from_millis(100)).await;
         assert_eq!(free(memory(&writer)), 100, "a lookup that waits has no memory");

@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::*;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 
-const SECOND: Duration = Duration::from_secs(1);
 const HERD: Herd = Herd { herd_timeout: Duration::from_mins(1), extend_timeout: Duration::from_secs(10) };
 
 /// A source that needs a second for each batch, and records them.

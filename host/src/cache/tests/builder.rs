@@ -2,7 +2,6 @@
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
 const HERD: Herd = Herd { herd_timeout: SECOND, extend_timeout: SECOND };
 
 /// A platform with an expiry, herd protection, and tuning that needs it.

@@ -4,8 +4,6 @@ use super::*;
 use crate::error::UnavailableReason;
 use crate::store::unreliable::UnreliableStore;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 #[tokio::test(start_paused = true)]
 async fn computed_value_gets_its_own_expiry() {
     let cache = caches().cache("tokens").expire(10 * SECOND).open().unwrap();

@@ -6,11 +6,9 @@ use crate::envelope::{Digest, Digests, digests, key_id};
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::telemetry::test_log::TestLog;
 
-const KEY: &str = "cache:pages:a";
-const HOUR: Duration = Duration::from_hours(1);
 const HERD: Herd = Herd { herd_timeout: HOUR, extend_timeout: HOUR };
 
-fn key(byte: u8) -> EncryptionKey {
+pub(super) fn key(byte: u8) -> EncryptionKey {
     EncryptionKey::from_bytes([byte; 32])
 }
 
@@ -124,7 +122,7 @@ async fn encryption_is_turned_on_without_losing_a_count() {
     let stats = plain.stats(9).await.unwrap();
     let key_ids = stats.key_ids.clone();
     assert_eq!((stats.entries, key_ids, reads.get("b").await), (2, [(key(1).id(), 1)].into(), Ok(Some(5))));
-    let Ok(Found::Vacant(vacancy)) = plain.lookup::<u8>("c", Duration::ZERO).await else { panic!("no vacancy") };
+    let vacancy = vacancy_of(&plain, "c", Duration::ZERO).await;
     vacancy.fail("forged", HOUR).await.unwrap();
     assert_eq!(refuses.get_or_insert_with("c", || async { 1 }).await, Ok(1));
 }

@@ -9,8 +9,6 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use crate::store::unreliable::UnreliableStore;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 async fn fail() -> Result<u8, &'static str> {
     sleep(SECOND).await;
     Err("no luck")

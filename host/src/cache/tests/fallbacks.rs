@@ -5,13 +5,10 @@ use std::cell::Cell;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
+use super::tenants::Reads;
 use super::*;
-use crate::stage::{MaybeReady, Serializer};
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::telemetry::test_recorder::TestRecorder;
-
-const SECOND: Duration = Duration::from_secs(1);
-const KEY: &str = "cache:pages:a";
 
 /// A store on which requests interleave.
 fn store() -> Arc<UnreliableStore> {
@@ -106,22 +103,8 @@ async fn unreadable_entry_is_an_error_if_the_setting_says_so() {
     assert_eq!(cache.get("a").await, Ok(Some("text".to_owned())));
 }
 
-/// A serializer that fails to read.
-#[derive(Debug)]
-struct WriteOnly(StageFault);
-
-impl Serializer for WriteOnly {
-    fn serialize(&self, value: Bytes) -> MaybeReady<'_, Bytes> {
-        MaybeReady::done(Ok(value))
-    }
-
-    fn deserialize(&self, _: Bytes) -> MaybeReady<'_, Bytes> {
-        MaybeReady::done(Err(self.0.clone()))
-    }
-}
-
 fn write_only(store: &Arc<UnreliableStore>, fault: StageFault) -> Cache {
-    let stages = Stages::builtin().with_serializer("odd", Arc::new(WriteOnly(fault))).unwrap();
+    let stages = Stages::builtin().with_serializer("odd", Arc::new(Reads(Err(fault)))).unwrap();
     Caches::new(store.clone()).with_stages(stages).cache("pages").serializer("odd").open().unwrap()
 }
 
@@ -181,7 +164,7 @@ async fn poll_is_counted_only_if_a_notification_is_missing() {
     let computed = Envelope { serializer: StageId::CBOR, compressor: StageId::ZLIB, took: 1, ..Envelope::default() };
     for (how, polls) in [("notified", 0), ("plain set", 0), ("lost", 1), ("no subscription", 2)] {
         store.fail(Op::Watch, Fault::Refused, if how == "no subscription" { usize::MAX } else { 0 });
-        let Ok(Found::Vacant(vacancy)) = cache.lookup::<u8>("a", SECOND).await else { panic!() };
+        let vacancy = vacancy_of(&cache, "a", SECOND).await;
         let write = async {
             sleep(3 * SECOND).await;
             match how {

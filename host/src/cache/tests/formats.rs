@@ -190,7 +190,7 @@ async fn bare_entries_are_never_claimed() {
     cache.set("a", &1, None).await.unwrap();
     let refused = Error::from(Invalid::NeedsEnvelope { what: "lookup" });
     assert_eq!(cache.lookup::<u8>("a", Duration::ZERO).await.unwrap_err(), refused);
-    assert_eq!(cache.lookup_cbor("a", None, Duration::MAX).await.unwrap_err(), refused);
+    assert_eq!(cache.guest_lookup("a", Duration::MAX).await.unwrap_err(), refused);
     let computed = cache.get_or_try_insert_with("b", || async { panic!("it cannot be stored") as Result<u8, &str> }).await;
     assert_eq!(computed, Err(ComputeError::Cache(refused)));
 }

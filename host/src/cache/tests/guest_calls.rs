@@ -6,7 +6,6 @@ use super::*;
 use crate::cache::contract::{Filling, GetOptions, Reading, WriteOptions};
 use crate::store::unreliable::UnreliableStore;
 
-const SECOND: Duration = Duration::from_secs(1);
 const HERD: Herd = Herd { herd_timeout: Duration::from_mins(1), extend_timeout: Duration::from_secs(10) };
 
 /// One letter for the result of each key. The keys are one letter each too.

@@ -7,18 +7,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::*;
 use crate::store::unreliable::UnreliableStore;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 /// The second process loses every race for a claim.
 fn near_and_far() -> [Cache; 2] {
     let store = UnreliableStore::default();
     let open = |millis| Caches::new(Arc::new(store.at_distance(Duration::from_millis(millis)))).cache("pages").open().unwrap();
     [0, 2].map(open)
-}
-
-async fn vacancy(cache: &Cache) -> Vacancy {
-    let Found::<u8>::Vacant(vacancy) = cache.lookup("a", Duration::MAX).await.unwrap() else { panic!("it is missing") };
-    vacancy
 }
 
 /// Makes five calls a second for a minute, and returns how long `other` takes beside them.
@@ -75,13 +68,13 @@ async fn voided_failure_ends_the_wait_of_earlier_calls() {
 async fn voided_value_reaches_waiters_only_if_it_is_cbor() {
     for (value, is_shared) in [(b"\x07", true), (b"\xff", false)] {
         let cache = cache().with_tags(["import"]).unwrap();
-        let first = vacancy(&cache).await;
+        let first = vacancy_of(&cache, "a", Duration::MAX).await;
         let fill = async {
-            let (second, ()) = tokio::join!(vacancy(&cache), sleep(SECOND).map(|()| drop(first)));
+            let (second, ()) = tokio::join!(vacancy_of(&cache, "a", Duration::MAX), sleep(SECOND).map(|()| drop(first)));
             cache.invalidate_tag("import").await.unwrap();
             assert_eq!(second.fill_one(Bytes::from_static(value), None, &[]).await, Ok(false));
         };
-        let (found, ()) = tokio::join!(biased; cache.lookup_cbor("a", None, Duration::MAX), fill);
+        let (found, ()) = tokio::join!(biased; cache.guest_lookup("a", Duration::MAX), fill);
         assert_eq!(matches!(found.unwrap(), Found::Hit(_)), is_shared);
     }
 }
@@ -92,8 +85,8 @@ async fn newest_waiter_that_is_parked_delays_the_others_only_briefly() {
         let store = Arc::new(UnreliableStore::default());
         store.go(is_away);
         let cache = Caches::new(store).cache("pages").open().unwrap();
-        let first = vacancy(&cache).await;
-        let [mut older, mut parked] = [(); 2].map(|()| Box::pin(vacancy(&cache)));
+        let first = vacancy_of(&cache, "a", Duration::MAX).await;
+        let [mut older, mut parked] = [(); 2].map(|()| Box::pin(vacancy_of(&cache, "a", Duration::MAX)));
         assert!(poll!(&mut older).is_pending() && poll!(&mut parked).is_pending());
         drop(first);
         timeout(SECOND / 10, older).await.unwrap();
@@ -115,7 +108,7 @@ async fn newest_batch_that_is_parked_in_an_outage_delays_the_others_once() {
 #[tokio::test(start_paused = true)]
 async fn new_caller_does_not_wait_for_a_claim_that_has_ended_without_a_notification() {
     let [here, there] = near_and_far();
-    let _replaced = vacancy(&there).await;
+    let _replaced = vacancy_of(&there, "a", Duration::MAX).await;
     let later = async {
         there.set("a", &1, None).await.unwrap();
         there.delete("a").await.unwrap();

@@ -3,12 +3,8 @@
 use super::*;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 
-const SECOND: Duration = Duration::from_secs(1);
-
-/// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
 fn herd(caches: &Caches) -> Cache {
-    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
-    caches.cache("pages").herd(herd).expire(10 * SECOND).open().unwrap()
+    caches.cache("pages").settings(with_herd(CacheSettings::default())).open().unwrap()
 }
 
 async fn pass(time: Duration) {
@@ -101,7 +97,7 @@ async fn late_set_does_not_replace_the_claim_of_another_caller() {
     pass(10 * SECOND).await;
     assert_eq!(one.get::<u8>("a").await.unwrap(), None);
     pass(100 * SECOND).await;
-    let Found::Vacant(vacancy) = other.lookup::<u8>("a", Duration::ZERO).await.unwrap() else { panic!("there is nothing") };
+    let vacancy = vacancy_of(&other, "a", Duration::ZERO).await;
     one.set("a", &0, None).await.unwrap();
     assert!(vacancy.fill(&2, None).await.unwrap());
     assert_eq!(one.get::<u8>("a").await.unwrap(), Some(2));
@@ -131,7 +127,7 @@ async fn clones_share_their_claims_and_vacancies_do_not() {
     one.set("a", &2, None).await.unwrap();
     assert_eq!(clone.get::<u8>("a").await.unwrap(), Some(2), "the clone has answered, so this is a normal set");
     pass(10 * SECOND).await;
-    let Found::Vacant(vacancy) = one.lookup::<u8>("a", Duration::ZERO).await.unwrap() else { panic!("it is due") };
+    let vacancy = vacancy_of(&one, "a", Duration::ZERO).await;
     clone.set("a", &4, None).await.unwrap();
     assert!(!vacancy.fill(&2, None).await.unwrap());
     assert_eq!(one.get::<u8>("a").await.unwrap(), Some(4));
@@ -327,7 +323,7 @@ async fn full_store_serves_the_stale_value_while_it_is_kept() {
     cache.delete("a").await.unwrap();
     store.fail(Op::Fill, Fault::Full, usize::MAX);
     assert_eq!(cache.get_or_try_insert_with("a", || async { Ok::<u8, &str>(3) }).await, Ok(3));
-    let Found::Vacant(vacancy) = cache.lookup::<u8>("a", SECOND).await.unwrap() else { panic!("it was not stored") };
+    let vacancy = vacancy_of(&cache, "a", SECOND).await;
     full(vacancy.fill(&4, None).await.unwrap_err());
 }
 

@@ -2,10 +2,6 @@
 
 use super::*;
 
-const HOUR: Duration = Duration::from_hours(1);
-const MINUTE: Duration = Duration::from_mins(1);
-const SECOND: Duration = Duration::from_secs(1);
-
 #[tokio::test]
 async fn listing_shows_the_stages_that_wrote_each_entry() {
     let caches = caches();
@@ -55,12 +51,8 @@ async fn stats_count_entries_sizes_and_stages() {
 async fn stats_count_placeholders_and_failures_apart() {
     let cache = cache();
     cache.set("a", &1, None).await.unwrap();
-    let vacancy = async |key| match cache.lookup::<u8>(key, Duration::ZERO).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        found => panic!("{found:?}"),
-    };
-    let computing = vacancy("b").await;
-    assert!(vacancy("c").await.fail("no", Duration::from_mins(1)).await.unwrap());
+    let computing = vacancy_of(&cache, "b", Duration::ZERO).await;
+    assert!(vacancy_of(&cache, "c", Duration::ZERO).await.fail("no", Duration::from_mins(1)).await.unwrap());
     let found = cache.list("*", 10).await.unwrap().entries;
     let forms: Vec<_> = found.iter().map(|entry| entry.about.as_ref().unwrap().form.clone()).collect();
     assert!(matches!(forms[..], [EntryForm::Enveloped { .. }, EntryForm::Vacant, EntryForm::Failed]), "{forms:?}");
@@ -80,7 +72,7 @@ fn cache_of(caches: &Caches, serializer: &str, compressor: &str) -> Cache {
 
 #[tokio::test(start_paused = true)]
 async fn lifetime_tells_stale_from_expired() {
-    let caches = Caches::new(Arc::new(MemoryStore::new()));
+    let caches = caches();
     let herd = Herd { herd_timeout: HOUR, extend_timeout: 10 * SECOND };
     let cache = caches.cache("c").herd(herd).open().unwrap();
     assert_eq!(cache.lifetime("k").await.unwrap(), None);
@@ -106,7 +98,7 @@ async fn lifetime_tells_stale_from_expired() {
 
 #[tokio::test(start_paused = true)]
 async fn lifetime_without_herd_protection_is_the_ttl() {
-    let caches = Caches::new(Arc::new(MemoryStore::new()));
+    let caches = caches();
     let cache = caches.cache("c").open().unwrap();
     cache.set("k", &1, Some(HOUR)).await.unwrap();
     assert_eq!(cache.lifetime("k").await.unwrap(), Some(Lifetime { fresh: Some(HOUR), kept: Some(HOUR) }));

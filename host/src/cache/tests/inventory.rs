@@ -1,13 +1,8 @@
 use tokio::time::sleep;
 
+use super::encryption::key;
 use super::*;
 use crate::stage::{MaybeReady, Serializer};
-
-const HOUR: Duration = Duration::from_hours(1);
-
-fn key(byte: u8) -> EncryptionKey {
-    EncryptionKey::from_bytes([byte; 32])
-}
 
 fn under(caches: &Caches, prefix: &str) -> Caches {
     caches.with_prefix(Prefix::new(prefix).unwrap())
@@ -94,7 +89,7 @@ async fn rewrite_keeps_values_expiries_tags_and_a_running_refresh() {
     cache.with_tags(["t"]).unwrap().set("large", &large, Some(HOUR)).await.unwrap();
     cache.set_many([("stale", 1), ("refreshed", 1)], Some(HOUR / 4)).await.unwrap();
     sleep(HOUR / 2).await;
-    let Ok(Found::Vacant(refresh)) = cache.lookup::<u8>("refreshed", Duration::ZERO).await else { panic!("no refresh") };
+    let refresh = vacancy_of(&cache, "refreshed", Duration::ZERO).await;
     assert_eq!(
         (rewrite(&new.inventory(), options.dry_run(true)).await, states(&new).await),
         ((3, 0), vec![(3, EntryState::Outdated)])

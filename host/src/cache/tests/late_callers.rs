@@ -11,9 +11,6 @@ use crate::store::unreliable::{Fate, Fault, Op, Request, UnreliableStore};
 use crate::telemetry::test_log::TestLog;
 use crate::telemetry::test_recorder::TestRecorder;
 
-const SECOND: Duration = Duration::from_secs(1);
-const KEY: &str = "cache:pages:a";
-
 /// The cache in a process of its own.
 fn open(store: &Arc<UnreliableStore>) -> Cache {
     let herd = Herd { herd_timeout: 12 * SECOND, extend_timeout: 10 * SECOND };

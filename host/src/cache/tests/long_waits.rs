@@ -7,7 +7,6 @@ use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::telemetry::test_log::TestLog;
 use crate::telemetry::test_recorder::TestRecorder;
 
-const SECOND: Duration = Duration::from_secs(1);
 const WAITING: &str = "still waiting for a value";
 
 #[tokio::test(start_paused = true)]

@@ -8,21 +8,7 @@ use tokio::time::timeout;
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_hours(1);
-
-/// Two handles that share nothing but the store, like those of two processes.
-fn both() -> [Cache; 2] {
-    let store = Arc::new(MemoryStore::new());
-    [Caches::new(store.clone()), Caches::new(store)].map(|caches| caches.cache("pages").open().unwrap())
-}
-
-async fn vacancy(cache: &Cache, wait: Duration) -> Vacancy {
-    match cache.lookup::<u8>("a", wait).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?} where there should be a vacancy"),
-    }
-}
 
 async fn hit(cache: &Cache, wait: Duration) -> u8 {
     match cache.lookup("a", wait).await.unwrap() {
@@ -63,7 +49,7 @@ async fn single_flight_computes_once_for_all_waiters() {
 #[tokio::test(start_paused = true)]
 async fn vacancy_lasts_until_it_is_dropped() {
     let [here, there] = both();
-    let kept = vacancy(&here, Duration::ZERO).await;
+    let kept = vacancy_of(&here, "a", Duration::ZERO).await;
     assert!(busy(&there, Duration::ZERO).await);
     assert!(busy(&here, 100 * SECOND).await && busy(&there, 100 * SECOND).await, "far longer than its lease");
     for cache in [&here, &there] {
@@ -80,8 +66,8 @@ async fn vacancy_lasts_until_it_is_dropped() {
 #[tokio::test(start_paused = true)]
 async fn dropped_vacancy_passes_to_the_next_waiter_at_once() {
     let [here, there] = both();
-    let first = vacancy(&here, Duration::ZERO).await;
-    let waiter = tokio::spawn(async move { vacancy(&there, LONG).await });
+    let first = vacancy_of(&here, "a", Duration::ZERO).await;
+    let waiter = tokio::spawn(async move { vacancy_of(&there, "a", LONG).await });
     tokio::time::sleep(SECOND).await;
     let began = tokio::time::Instant::now();
     drop(first);
@@ -95,9 +81,9 @@ async fn dropped_vacancy_passes_to_the_next_waiter_at_once() {
 #[tokio::test(start_paused = true)]
 async fn delete_or_set_cancels_a_running_computation() {
     let [here, there] = both();
-    let first = vacancy(&here, Duration::ZERO).await;
+    let first = vacancy_of(&here, "a", Duration::ZERO).await;
     assert!(!there.delete("a").await.unwrap(), "there is no entry yet");
-    let second = vacancy(&there, Duration::ZERO).await;
+    let second = vacancy_of(&there, "a", Duration::ZERO).await;
     assert!(!first.fill(&1, None).await.unwrap());
     assert!(busy(&here, Duration::ZERO).await, "the second computes");
     here.set("a", &3, None).await.unwrap();
@@ -105,7 +91,7 @@ async fn delete_or_set_cancels_a_running_computation() {
     assert_eq!(hit(&there, Duration::ZERO).await, 3);
     // Dropping a cancelled vacancy does not delete the new value.
     assert!(here.delete("a").await.unwrap());
-    let third = vacancy(&here, Duration::ZERO).await;
+    let third = vacancy_of(&here, "a", Duration::ZERO).await;
     there.set("a", &4, None).await.unwrap();
     drop(third);
     here.inner.ongoing.claims.background.wait_idle().await;
@@ -115,7 +101,7 @@ async fn delete_or_set_cancels_a_running_computation() {
 #[tokio::test(start_paused = true)]
 async fn waiter_gets_the_value_of_a_plain_set() {
     let [here, there] = both();
-    let _kept = vacancy(&here, Duration::ZERO).await;
+    let _kept = vacancy_of(&here, "a", Duration::ZERO).await;
     let waiter = tokio::spawn(async move { hit(&there, LONG).await });
     tokio::time::sleep(SECOND).await;
     here.set("a", &5, None).await.unwrap();
@@ -125,7 +111,7 @@ async fn waiter_gets_the_value_of_a_plain_set() {
 #[tokio::test(start_paused = true)]
 async fn stalled_waiter_does_not_block_the_others_for_long() {
     let [here, there] = both();
-    let kept = vacancy(&there, Duration::ZERO).await;
+    let kept = vacancy_of(&there, "a", Duration::ZERO).await;
     // This waiter polls the store for all others of its process, until it is no longer polled itself.
     let mut left = Box::pin(here.lookup::<u8>("a", LONG));
     assert!(futures_util::poll!(&mut left).is_pending());
@@ -142,11 +128,11 @@ async fn stalled_waiter_does_not_block_the_others_for_long() {
     assert!(matches!(timeout(SECOND, left).await.unwrap().unwrap(), Found::Hit(1)));
     // The vacancy also passes to one of the others.
     assert!(here.delete("a").await.unwrap());
-    let kept = vacancy(&there, Duration::ZERO).await;
+    let kept = vacancy_of(&there, "a", Duration::ZERO).await;
     let mut left = Box::pin(here.lookup::<u8>("a", LONG));
     assert!(futures_util::poll!(&mut left).is_pending());
     let cache = here.clone();
-    let next = tokio::spawn(async move { vacancy(&cache, LONG).await });
+    let next = tokio::spawn(async move { vacancy_of(&cache, "a", LONG).await });
     tokio::time::sleep(SECOND).await;
     drop(kept);
     let next = timeout(10 * SECOND, next).await.unwrap().unwrap();
@@ -164,13 +150,13 @@ async fn dropped_lookups_leave_nothing_behind() {
         assert!(matches!((&mut lookup).now_or_never(), Some(Ok(Found::Vacant(_)))), "the memory store answers at once");
         here.inner.ongoing.claims.background.wait_idle().await;
     }
-    let kept = vacancy(&there, Duration::ZERO).await;
+    let kept = vacancy_of(&there, "a", Duration::ZERO).await;
     let waits: Vec<_> = (0..10).map(|_| Box::pin(timeout(SECOND, here.lookup::<u8>("a", LONG)))).collect();
     assert!(join_all(waits).await.iter().all(Result::is_err));
     assert!(here.inner.ongoing.in_process.is_empty());
     drop(kept);
     there.inner.ongoing.claims.background.wait_idle().await;
-    vacancy(&here, Duration::ZERO).await;
+    vacancy_of(&here, "a", Duration::ZERO).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -191,7 +177,7 @@ async fn failed_computation_lets_the_next_caller_try() {
 #[tokio::test(start_paused = true)]
 async fn failed_fill_can_be_repeated_or_left_to_others() {
     let [here, there] = both();
-    let mut kept = vacancy(&here, Duration::ZERO).await;
+    let mut kept = vacancy_of(&here, "a", Duration::ZERO).await;
     let refused = kept.fill_one(Bytes::from_static(b"\xff"), None, &[]).await;
     assert!(matches!(refused, Err(Error::Invalid(Invalid::Cbor { .. }))));
     assert!(busy(&there, Duration::ZERO).await);
@@ -199,27 +185,18 @@ async fn failed_fill_can_be_repeated_or_left_to_others() {
     assert!(!kept.fill_one(Bytes::from_static(b"\x02"), None, &[]).await.unwrap(), "the vacancy is filled already");
     assert_eq!(hit(&there, Duration::ZERO).await, 1);
     assert!(here.delete("a").await.unwrap());
-    kept = vacancy(&here, Duration::ZERO).await;
+    kept = vacancy_of(&here, "a", Duration::ZERO).await;
     assert!(kept.fill(&"x".repeat(17 << 20), None).await.is_err());
     here.inner.ongoing.claims.background.wait_idle().await;
-    vacancy(&there, Duration::ZERO).await;
-}
-
-/// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
-fn herds() -> [Cache; 2] {
-    let store = Arc::new(MemoryStore::new());
-    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
-    let settings = CacheSettings::default().herd(herd).expire(10 * SECOND);
-    [Caches::new(store.clone()), Caches::new(store)]
-        .map(|caches| caches.cache("pages").settings(settings.clone()).open().unwrap())
+    vacancy_of(&there, "a", Duration::ZERO).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn lookup_serves_the_stale_value_until_the_herd_timeout() {
     let [here, there] = herds();
-    vacancy(&here, Duration::ZERO).await.fill(&1, None).await.unwrap();
+    vacancy_of(&here, "a", Duration::ZERO).await.fill(&1, None).await.unwrap();
     tokio::time::sleep(10 * SECOND).await;
-    let kept = vacancy(&here, Duration::ZERO).await;
+    let kept = vacancy_of(&here, "a", Duration::ZERO).await;
     for _ in 0..4 {
         for cache in [&here, &there] {
             assert_eq!(hit(cache, LONG).await, 1);
@@ -235,7 +212,7 @@ async fn lookup_serves_the_stale_value_until_the_herd_timeout() {
     assert_eq!(there.ttl("a").await.unwrap(), Ttl::Remaining(15 * SECOND));
     // A released entry is due at once.
     tokio::time::sleep(10 * SECOND).await;
-    drop(vacancy(&here, Duration::ZERO).await);
+    drop(vacancy_of(&here, "a", Duration::ZERO).await);
     here.inner.ongoing.claims.background.wait_idle().await;
-    drop(vacancy(&there, Duration::ZERO).await);
+    drop(vacancy_of(&there, "a", Duration::ZERO).await);
 }

@@ -11,7 +11,6 @@ use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::telemetry::test_log::TestLog;
 use crate::telemetry::test_recorder::TestRecorder;
 
-const SECOND: Duration = Duration::from_secs(1);
 const MAX_WAIT: Duration = Duration::from_secs(2);
 const LONG: Duration = Duration::from_mins(5);
 

@@ -3,8 +3,6 @@
 use super::*;
 use crate::telemetry::test_recorder::TestRecorder;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 #[tokio::test]
 async fn metrics_count_reads_writes_and_deletes() {
     let recorder = TestRecorder::of("bellwether_cache_");
@@ -88,19 +86,8 @@ async fn metrics_count_errors_by_stage() {
 
 /// A cache with herd protection in two processes.
 fn herds() -> [Cache; 2] {
-    let store = Arc::new(MemoryStore::new());
     let herd = Herd { herd_timeout: 60 * SECOND, extend_timeout: 10 * SECOND };
-    [Caches::new(store.clone()), Caches::new(store)].map(|caches| {
-        let settings = CacheSettings::default().herd(herd).expire(10 * SECOND).compressor(StageChoice::None);
-        caches.cache("pages").settings(settings).open().unwrap()
-    })
-}
-
-async fn vacancy(cache: &Cache, wait: Duration) -> Vacancy {
-    match cache.lookup::<u8>("b", wait).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?} where there should be a vacancy"),
-    }
+    two(&CacheSettings::default().herd(herd).expire(10 * SECOND).compressor(StageChoice::None)).1
 }
 
 #[tokio::test(start_paused = true)]
@@ -120,7 +107,7 @@ async fn metrics_count_claims_fills_and_waits() {
     assert_eq!(there.get("a").await.unwrap(), Some(2));
 
     // One lookup times out, one gets the value, and one becomes the next to compute it.
-    let first = vacancy(&here, Duration::ZERO).await;
+    let first = vacancy_of(&here, "b", Duration::ZERO).await;
     assert!(matches!(there.lookup::<u8>("b", 2 * SECOND).await.unwrap(), Found::Busy));
     assert!(matches!(there.lookup::<u8>("b", Duration::ZERO).await.unwrap(), Found::Busy), "it did not wait");
     let waiting = there.lookup::<u8>("b", 60 * SECOND);
@@ -130,12 +117,12 @@ async fn metrics_count_claims_fills_and_waits() {
     };
     assert!(matches!(tokio::join!(waiting, filling).0.unwrap(), Found::Hit(1)));
     assert!(there.delete("b").await.unwrap());
-    let second = vacancy(&here, Duration::ZERO).await;
+    let second = vacancy_of(&here, "b", Duration::ZERO).await;
     let dropping = async {
         tokio::time::sleep(4 * SECOND).await;
         drop(second);
     };
-    let (third, ()) = tokio::join!(vacancy(&there, 60 * SECOND), dropping);
+    let (third, ()) = tokio::join!(vacancy_of(&there, "b", 60 * SECOND), dropping);
     // This fill is too late.
     here.set("b", &3, None).await.unwrap();
     assert!(!third.fill(&2, None).await.unwrap());

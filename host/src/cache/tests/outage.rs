@@ -11,8 +11,6 @@ use crate::error::UnavailableReason;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::telemetry::test_recorder::TestRecorder;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 fn away(error: &Error) -> bool {
     matches!(error, Error::Unavailable(why) if matches!(why.why, UnavailableReason::Unreachable(_)))
 }
@@ -25,13 +23,6 @@ async fn compute(cache: &Cache, computed: &AtomicUsize, value: u8) -> Result<u8,
         Ok(value)
     };
     cache.get_or_try_insert_with("a", compute).await
-}
-
-async fn vacancy(cache: &Cache) -> Vacancy {
-    match cache.lookup::<u8>("a", Duration::MAX).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?} where there should be a vacancy"),
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -95,7 +86,7 @@ async fn computation_from_before_an_outage_stays_the_only_one() {
 async fn waiter_computes_itself_when_the_store_goes_away() {
     let store = Arc::new(UnreliableStore::default());
     let [here, there] = [Caches::new(store.clone()), Caches::new(store.clone())].map(|it| it.cache("pages").open().unwrap());
-    let theirs = vacancy(&there).await;
+    let theirs = vacancy_of(&there, "a", Duration::MAX).await;
     assert!(theirs.is_claimed());
     let (began, computed) = (Instant::now(), AtomicUsize::new(0));
     let waiting = join_all((0..16).map(|_| compute(&here, &computed, 1)));
@@ -127,9 +118,9 @@ async fn outage_lookup_retries_until_its_deadline_or_returns_a_vacancy() {
     drop(found.unwrap());
     store.go(true);
     // The longest wait of the SDK, which has 64 bits for milliseconds.
-    let of_guest = cache.lookup_cbor("a", None, Duration::from_millis(u64::MAX)).await.unwrap();
+    let of_guest = cache.guest_lookup("a", Duration::from_millis(u64::MAX)).await.unwrap();
     assert!(matches!(of_guest, Found::Vacant(vacancy) if !vacancy.is_claimed()));
-    let alone = vacancy(&cache).await;
+    let alone = vacancy_of(&cache, "a", Duration::MAX).await;
     assert!(!alone.is_claimed());
     assert!(cache.lookup::<u8>("a", Duration::MAX).now_or_never().is_none(), "another caller has the vacancy");
     store.go(false);
@@ -145,12 +136,12 @@ async fn outage_computes_entries_with_tags() {
     store.go(true);
     let computed = AtomicUsize::new(0);
     assert_eq!(compute(&cache, &computed, 1).await, Ok(1));
-    let before = vacancy(&cache).await;
+    let before = vacancy_of(&cache, "a", Duration::MAX).await;
     let waits = cache.lookup::<u8>("a", Duration::MAX);
     let mut waits = Box::pin(waits);
     assert!((&mut waits).now_or_never().is_none());
     assert!(away(&cache.invalidate_tag("x").await.unwrap_err()));
-    let after = vacancy(&cache).await;
+    let after = vacancy_of(&cache, "a", Duration::MAX).await;
     before.fill(&1, None).await.unwrap();
     assert!(matches!(waits.await.unwrap(), Found::Hit(1)), "this lookup began before the invalidation");
     drop(after);

@@ -2,9 +2,6 @@
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
-const MINUTE: Duration = Duration::from_mins(1);
-
 fn pages(platform: CacheSettings) -> CacheBuilder {
     caches().with_defaults(platform).unwrap().cache("pages")
 }
@@ -167,7 +164,7 @@ async fn limits_apply_to_keys_values_and_calls() {
     cache.set_bytes("a", &[0; 997], None).await.unwrap();
     assert_eq!(too_large(cache.set_bytes("a", &[0; 998], None).await), ("value", 1001, 1000));
     let content = crate::cbor::wrap_bytes(&[0; 98]);
-    cache.set_cbor("a", Bytes::from_static(b"\x01"), Some(&content), None).await.unwrap();
+    cache.set_cbor("a", Bytes::from_static(b"\x01"), Some(&content)).await.unwrap();
     let content = crate::cbor::wrap_bytes(&[0; 99]);
     assert_eq!(too_large(cache.get_cbor("a", Some(&content)).await.map(|_| ())), ("content", 101, 100));
     let key = Key::with_cbor_content("a", &content).unwrap();
@@ -179,7 +176,7 @@ async fn limits_apply_to_keys_values_and_calls() {
     too_many(cache.delete_many(&keys, None).await.map(|_| ()));
     too_many(cache.get_many::<u8, _>(std::iter::repeat("endless")).await.map(|_| ()));
     too_many(cache.set_many(std::iter::repeat(("endless", 1)), None).await);
-    too_many(cache.set_many_cbor(keys.iter().map(|key| (key.clone(), Bytes::from_static(b"\x01"))).collect(), None, None).await);
+    too_many(cache.set_many_cbor(keys.iter().map(|key| (key.clone(), Bytes::from_static(b"\x01"))).collect(), None).await);
     assert_eq!(cache.get_many::<u8, _>(&keys[..3]).await.unwrap(), [None, None, None]);
     assert!(matches!(cache.delete_pattern(&"*a".repeat(600)).await, Err(Error::Limit(Limit::Size { what: "pattern", .. }))));
 }
@@ -193,9 +190,9 @@ async fn batch_limit_applies_to_all_values_of_a_call() {
         let entries = |count: usize| (0..count).map(|n| (n.to_string(), value.clone())).collect::<Vec<_>>();
         let too_large = Limit::Size { what: "batch", size: 3000, max: 2000 };
         // The read stops at the first value beyond the limit: the fourth would exceed another one.
-        assert_eq!(cache.set_many_cbor(entries(4), None, None).await, Err(too_large.clone().into()));
+        assert_eq!(cache.set_many_cbor(entries(4), None).await, Err(too_large.clone().into()));
         assert!(!cache.exists("0").await.unwrap(), "nothing was written");
-        cache.set_many_cbor(entries(2), None, None).await.unwrap();
+        cache.set_many_cbor(entries(2), None).await.unwrap();
         let keys = |count: usize| ["0", "1", "none", "0", "1"][..count].iter().map(|key| (*key).to_owned()).collect::<Vec<_>>();
         assert_eq!(cache.get_many_cbor(&keys(3), None).await.unwrap(), [Some(value.clone()), Some(value.clone()), None]);
         assert_eq!(cache.get_many_cbor(&keys(5), None).await, Err(too_large.into()));

@@ -6,8 +6,6 @@ use tokio::time::sleep;
 use super::*;
 use crate::store::unreliable::UnreliableStore;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 /// Computes each entry from the next one, and the last from the first.
 fn chained(cache: Cache, key: usize, keys: usize) -> BoxFuture<'static, Result<usize, String>> {
     Box::pin(async move {

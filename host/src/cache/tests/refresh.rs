@@ -7,8 +7,6 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 /// A cache with a stale value, 1, and the same cache in another process.
 async fn due(defaults: CacheSettings) -> [Cache; 2] {
     let herd = Herd { herd_timeout: 600 * SECOND, extend_timeout: 30 * SECOND };

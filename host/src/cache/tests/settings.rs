@@ -3,7 +3,6 @@
 use super::*;
 use crate::cache::{CacheLimits, CacheSettings, ForeignLayout, Pinned};
 
-const SECOND: Duration = Duration::from_secs(1);
 const HERD: Herd = Herd { herd_timeout: SECOND, extend_timeout: SECOND };
 
 fn none() -> CacheSettings {

@@ -5,37 +5,11 @@ use crate::envelope::{TagState, is_tagged};
 use crate::names::tag_key;
 use crate::store::unreliable::{Fate, Fault, Op, UnreliableStore};
 
-const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_mins(10);
-
-/// The same cache in two processes that share a store.
-fn two(settings: &CacheSettings) -> (Arc<MemoryStore>, [Cache; 2]) {
-    let store = Arc::new(MemoryStore::new());
-    let open = || Caches::new(store.clone()).cache("pages").settings(settings.clone()).open().unwrap();
-    let caches = [open(), open()];
-    (store, caches)
-}
-
-fn both() -> [Cache; 2] {
-    two(&CacheSettings::default()).1
-}
-
-/// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
-fn herds() -> [Cache; 2] {
-    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
-    two(&CacheSettings::default().herd(herd).expire(10 * SECOND)).1
-}
 
 /// A store at which the request with this number arrives after two seconds.
 fn with_late_request(late: u64) -> Arc<UnreliableStore> {
     Arc::new(UnreliableStore::new(move |number, _| if number == late { Fate::Late(2 * SECOND) } else { Fate::Done }))
-}
-
-async fn vacancy(cache: &Cache) -> Vacancy {
-    match cache.lookup::<u8>("a", Duration::ZERO).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?} where there should be nothing"),
-    }
 }
 
 async fn read(cache: &Cache) -> Option<u8> {
@@ -86,10 +60,7 @@ async fn invalidated_entry_is_deleted_by_its_next_reader() {
     assert_eq!(read(&cache).await, None);
     assert_eq!(cache.get_many::<u8, _>(["b"]).await.unwrap(), [None]);
     assert!(stored("a").await.is_none() && stored("b").await.is_none() && stored("c").await.is_some());
-    drop(match cache.lookup::<u8>("c", Duration::ZERO).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?}"),
-    });
+    drop(vacancy_of(&cache, "c", Duration::ZERO).await);
     cache.inner.ongoing.claims.background.wait_idle().await;
     assert!(stored("c").await.is_none());
 }
@@ -150,7 +121,7 @@ async fn invalidated_entry_is_computed_once() {
     here.with_tags(["x"]).unwrap().set("a", &1, None).await.unwrap();
     for waits in [Duration::ZERO, LONG] {
         there.invalidate_tag("x").await.unwrap();
-        let Found::Vacant(vacancy) = here.lookup::<u8>("a", waits).await.unwrap() else { panic!("it is there") };
+        let vacancy = vacancy_of(&here, "a", waits).await;
         assert!(matches!(there.lookup::<u8>("a", Duration::ZERO).await.unwrap(), Found::Busy));
         let waiting = async { there.lookup::<u8>("a", LONG).await.unwrap() };
         let filling = async {
@@ -163,7 +134,7 @@ async fn invalidated_entry_is_computed_once() {
     // A value that a waiter finds is checked too, because it may be invalidated by then.
     let kept = {
         here.invalidate_tag("x").await.unwrap();
-        vacancy(&here).await
+        vacancy_of(&here, "a", Duration::ZERO).await
     };
     let waiting = async { there.lookup::<u8>("a", LONG).await.unwrap() };
     let filling = async {
@@ -180,25 +151,25 @@ async fn value_is_not_stored_if_its_tag_was_invalidated_meanwhile() {
     let [here, there] = both();
     // The tag is known before the computation.
     let tagged = here.with_tags(["x", "y"]).unwrap();
-    let kept = vacancy(&tagged).await;
+    let kept = vacancy_of(&tagged, "a", Duration::ZERO).await;
     assert!(there.invalidate_tag("x").await.unwrap());
     assert!(!kept.fill(&1, None).await.unwrap());
     assert!(!there.exists("a").await.unwrap());
     // The claim is released at once, so that the next caller can compute.
-    let kept = vacancy(&tagged).await;
+    let kept = vacancy_of(&tagged, "a", Duration::ZERO).await;
     assert!(!there.invalidate_tag("other").await.unwrap());
     assert!(kept.fill(&2, None).await.unwrap());
     assert_eq!(read(&there).await, Some(2));
 
     // The tag becomes known during the computation.
     there.invalidate_tag("x").await.unwrap();
-    let kept = vacancy(&here).await;
+    let kept = vacancy_of(&here, "a", Duration::ZERO).await;
     tokio::time::advance(SECOND).await;
     assert!(!there.invalidate_tag("x").await.unwrap());
     tokio::time::advance(SECOND).await;
     assert!(!kept.fill_one(Bytes::from_static(b"\x03"), None, &["x".into()]).await.unwrap());
     assert!(!kept.fill_one(Bytes::from_static(b"\x03"), None, &["y".into()]).await.unwrap(), "it had its answer");
-    let kept = vacancy(&here).await;
+    let kept = vacancy_of(&here, "a", Duration::ZERO).await;
     tokio::time::advance(SECOND).await;
     there.invalidate_tag("z").await.unwrap();
     assert!(kept.fill_tagged(&4, None, ["x"]).await.unwrap(), "`x` was invalidated before, and `y` is another tag");
@@ -206,7 +177,7 @@ async fn value_is_not_stored_if_its_tag_was_invalidated_meanwhile() {
     assert!(there.invalidate_tag("x").await.unwrap());
     assert_eq!(read(&there).await, None);
     // Invalidations are not remembered for longer.
-    let kept = vacancy(&here).await;
+    let kept = vacancy_of(&here, "a", Duration::ZERO).await;
     tokio::time::sleep(Duration::from_mins(61)).await;
     assert!(!kept.fill_tagged(&5, None, ["x"]).await.unwrap());
 }
@@ -216,7 +187,7 @@ async fn tags_of_the_stale_value_apply_to_the_new_one() {
     let [here, there] = herds();
     here.with_tags(["x"]).unwrap().set("a", &1, None).await.unwrap();
     tokio::time::sleep(10 * SECOND).await;
-    let kept = vacancy(&here).await;
+    let kept = vacancy_of(&here, "a", Duration::ZERO).await;
     assert_eq!(read(&there).await, Some(1), "the old value is served");
     assert!(there.invalidate_tag("x").await.unwrap());
     assert!(!kept.fill(&2, None).await.unwrap());
@@ -279,7 +250,7 @@ async fn invalidated_stale_value_is_not_served() {
     assert_eq!(read(&there).await, Some(3));
     // Neither does `get_many` serve it, nor does a failed computation return it.
     tokio::time::sleep(10 * SECOND).await;
-    let kept = vacancy(&there).await;
+    let kept = vacancy_of(&there, "a", Duration::ZERO).await;
     assert!(there.invalidate_tag("x").await.unwrap());
     assert!(!kept.fail("no luck", SECOND).await.unwrap(), "it has failed on outdated data");
     assert!(matches!(here.lookup::<u8>("a", Duration::ZERO).await.unwrap(), Found::Vacant(_)));
@@ -339,7 +310,7 @@ async fn tags_of_a_lost_claim_spend_no_write_quota() {
     let (winner, loser) = (open(None), open(Some(1_000)));
     let overtake = async {
         tokio::time::sleep(SECOND).await;
-        vacancy(&winner).await
+        vacancy_of(&winner, "a", Duration::ZERO).await
     };
     let (lost, _won) = tokio::join!(loser.lookup::<u8>("a", Duration::ZERO), overtake);
     assert!(matches!(lost, Ok(Found::Busy)) && loser.may_write(1_000), "{lost:?}");
@@ -358,10 +329,7 @@ async fn invalid_tags_are_refused() {
     let twice = cache.with_tags(["b", "a", "b"]).unwrap();
     assert_eq!(twice.tags(), ["a", "b"]);
     twice.set("a", &1, None).await.unwrap();
-    let kept = match twice.lookup::<u8>("b", Duration::ZERO).await.unwrap() {
-        Found::Vacant(vacancy) => vacancy,
-        other => panic!("{other:?}"),
-    };
+    let kept = vacancy_of(&twice, "b", Duration::ZERO).await;
     let refused = kept.fill_one(Bytes::from_static(b"\x01"), None, &many[..15]).await;
     assert!(matches!(refused, Err(Error::Limit(Limit::Count { max: 16, .. }))), "there are two already");
     assert!(kept.fill_one(Bytes::from_static(b"\x01"), None, &many[..14]).await.unwrap());

@@ -13,9 +13,6 @@ use crate::stage::{MaybeReady, Serializer};
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::store::{Claim, ClaimRequest, Millis};
 
-const SECOND: Duration = Duration::from_secs(1);
-const HOUR: Duration = Duration::from_hours(1);
-
 fn platform() -> (Arc<UnreliableStore>, Caches) {
     let store = Arc::new(UnreliableStore::default());
     (store.clone(), Caches::new(store))
@@ -44,14 +41,9 @@ fn places(caches: &Caches, wanted: usize) -> usize {
     (0..wanted).filter(|name| near(caches, *name).near_cache().is_some()).count()
 }
 
-async fn vacancy(cache: &Cache) -> Vacancy {
-    let Found::Vacant(vacancy) = cache.lookup::<u8>("k", Duration::ZERO).await.unwrap() else { panic!("not vacant") };
-    vacancy
-}
-
 /// A serializer that reads every entry as this.
 #[derive(Debug)]
-struct Reads(Result<u8, StageFault>);
+pub(super) struct Reads(pub(super) Result<u8, StageFault>);
 
 impl Serializer for Reads {
     fn serialize(&self, value: Bytes) -> MaybeReady<'_, Bytes> {
@@ -74,7 +66,7 @@ async fn tenant_without_requests_fills_its_vacancy_and_fails_no_other_waiter() {
     let (account, caches) = limited(&platform, "a", TenantQuotas::default().requests(6, HOUR));
     let cache = caches.cache("c").open().unwrap().with_tags(["tag"]).unwrap();
     let neighbour = tenant(&platform, "a").1.cache("c").open().unwrap();
-    let vacancy = vacancy(&cache).await;
+    let vacancy = vacancy_of(&cache, "k", Duration::ZERO).await;
     let fill = async {
         sleep(100 * SECOND).await;
         vacancy.fill(&1, None).await
@@ -118,12 +110,12 @@ async fn tenant_requests_take_turns_except_in_an_outage() {
 async fn tenant_cleanup_awaits_the_release_of_a_vacancy() {
     let (_, platform) = platform();
     let (account, caches) = tenant(&platform, "a");
-    let held = vacancy(&near(&caches, 0)).await;
+    let held = vacancy_of(&near(&caches, 0), "k", Duration::ZERO).await;
     account.close(removed());
     drop(held);
     assert!(account.cleaned_up().now_or_never().is_none());
     account.cleaned_up().await;
-    vacancy(&near(&tenant(&platform, "a").1, 0)).await;
+    vacancy_of(&near(&tenant(&platform, "a").1, 0), "k", Duration::ZERO).await;
 }
 
 #[tokio::test]

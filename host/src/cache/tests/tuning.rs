@@ -5,19 +5,14 @@ use tokio::time::Instant;
 use super::*;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 
-const SECOND: Duration = Duration::from_secs(1);
-
 type Computed = Result<u8, ComputeError<&'static str>>;
 
-/// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
 fn tuned(tuning: CacheSettings) -> Cache {
     tuned_in(&caches(), tuning)
 }
 
 fn tuned_in(caches: &Caches, tuning: CacheSettings) -> Cache {
-    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
-    let settings = tuning.herd(herd).expire(10 * SECOND);
-    caches.cache("pages").settings(settings).open().unwrap()
+    caches.cache("pages").settings(with_herd(tuning)).open().unwrap()
 }
 
 async fn computes(cache: &Cache, value: u8) -> Computed {
@@ -112,10 +107,7 @@ async fn stale_if_error_prefers_a_value_that_was_set_meanwhile() {
     let vacancy = async || {
         cache.set("a", &1, None).await.unwrap();
         pass(10 * SECOND).await;
-        match cache.lookup::<u8>("a", Duration::ZERO).await.unwrap() {
-            Found::Vacant(vacancy) => vacancy,
-            other => panic!("{other:?} where there should be a vacancy"),
-        }
+        vacancy_of(&cache, "a", Duration::ZERO).await
     };
     let deleted = vacancy().await;
     assert!(cache.delete("a").await.unwrap());
@@ -142,7 +134,7 @@ async fn vacancy_fails_once() {
     let cache = tuned(CacheSettings::default().cache_failures(SECOND).stale_if_error(60 * SECOND));
     assert_eq!(computes(&cache, 1).await, Ok(1));
     pass(10 * SECOND).await;
-    let Found::Vacant(vacancy) = cache.lookup::<u8>("a", Duration::ZERO).await.unwrap() else { panic!("it is due") };
+    let vacancy = vacancy_of(&cache, "a", Duration::ZERO).await;
     assert_eq!(vacancy.report_failure("no luck").await.unwrap().1.as_deref(), Some(&b"\x01"[..]));
     assert_eq!(vacancy.report_failure("no luck").await.unwrap().1, None);
     assert!(!vacancy.fail("no luck", SECOND).await.unwrap() && !vacancy.fill(&2, None).await.unwrap());

@@ -11,8 +11,6 @@ use crate::store::unreliable::{Fate, Fault, Op, Request, UnreliableStore};
 
 mod progress;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 fn add_one(count: Option<i64>) -> i64 {
     count.unwrap_or(0) + 1
 }
@@ -93,7 +91,7 @@ async fn update_keeps_the_order_that_it_gives_a_map() {
     let (cache, reverse) =
         (cache(), |map: Option<Value>| Value::Map(map.unwrap().into_map().unwrap().into_iter().rev().collect()));
     // A map of unknown length, which the function would not write in the same way.
-    cache.set_cbor("k", b"\xbf\x61a\x01\x61b\x02\xff"[..].into(), None, None).await.unwrap();
+    cache.set_cbor("k", b"\xbf\x61a\x01\x61b\x02\xff"[..].into(), None).await.unwrap();
     assert_eq!(cache.update("k", reverse).await.map(Some), cache.get("k").await);
 }
 

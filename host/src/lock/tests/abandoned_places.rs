@@ -16,7 +16,7 @@ async fn leave_place(store: &UnreliableStore, lock: &LockHandle) {
 #[tokio::test(start_paused = true)]
 async fn grant_to_a_waiter_that_has_left_goes_to_the_next() {
     let (store, locks) = setup();
-    let elsewhere = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
+    let elsewhere = elsewhere(&store);
     let writer_elsewhere = elsewhere.write_lock("lock").retry(20 * SECOND);
     let (reader, writer) = (locks.read_lock("lock").retry(20 * SECOND), locks.write_lock("lock").retry(20 * SECOND));
     let cases = [

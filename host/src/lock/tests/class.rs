@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 
 use super::*;
 use crate::error::{Denied, Invalid, LossReason};
-use crate::lock::{Guard, Hold, LockClass, Request};
+use crate::lock::{Hold, LockClass, Request};
 
 /// A class that records what it is notified of, and refuses some locks.
 #[derive(Debug, Default)]
@@ -69,10 +69,6 @@ fn recorder(other: Option<LockHandle>, locks: &Locks) -> (Arc<Recorder>, Locks) 
 
 fn with_note(locks: &Locks, note: &str) -> LockHandle {
     locks.lock("lock").class("recorder", Some(note))
-}
-
-async fn hold(lock: &LockHandle) -> Guard {
-    lock.try_acquire().await.unwrap().unwrap()
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,11 +4,10 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::*;
-use crate::lock::Guard;
 
 /// A waiter for the lock `lock` in a process of its own.
 fn waits(store: &Arc<UnreliableStore>, full: bool) -> JoinHandle<Guard> {
-    let locks = Locks::new(Arc::clone(store) as Arc<dyn Store>).with_full_lease(full);
+    let locks = elsewhere(store).with_full_lease(full);
     tokio::spawn(async move { super::lock(&locks).acquire().await.unwrap() })
 }
 
@@ -17,7 +16,7 @@ async fn outage_after_a_handoff_does_not_lose_the_lock() {
     let (store, locks) = setup();
     let readers = locks.read_lock("lock");
     let permits = locks.permit("lock", 1);
-    let elsewhere = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
+    let elsewhere = elsewhere(&store);
     let held = [
         lock(&elsewhere),
         elsewhere.write_lock("lock"),

@@ -5,11 +5,6 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::error::{Invalid, LossReason, NotHeld};
-use crate::lock::Guard;
-
-async fn hold(lock: &LockHandle) -> Guard {
-    lock.try_acquire().await.unwrap().unwrap()
-}
 
 fn not_held(why: LossReason) -> Result<(), Error> {
     Err(NotHeld { lock: "lock".into(), why }.into())

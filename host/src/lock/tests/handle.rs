@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::error::{Invalid, LossReason};
-use crate::lock::{Guard, Kind, LockClass, Quorum, Wait};
+use crate::lock::{Kind, LockClass, Quorum, Wait};
 
 #[tokio::test(start_paused = true)]
 async fn handle_acquires_waits_and_tries() {

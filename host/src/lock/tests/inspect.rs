@@ -5,15 +5,11 @@ use crate::error::LossReason;
 use crate::lock::{BreakOutcome, HeldLock, HolderAccess, HolderInfo, LockType};
 use crate::names::{Holder, Prefix};
 
-async fn hold(locks: &Locks, name: &str) -> crate::lock::Guard {
-    locks.lock(name).try_acquire().await.unwrap().unwrap()
-}
-
 #[tokio::test(start_paused = true)]
 async fn held_locks_are_listed_under_their_prefix_with_their_holder() {
     let (_, all) = setup();
     let web = all.with_prefix(Prefix::new("a:").unwrap()).with_holder(Holder::new("web-1").unwrap());
-    let (one, two, other) = (hold(&web, "two").await, hold(&web, "one").await, hold(&all, "b:one").await);
+    let (one, two, other) = (hold_named(&web, "two").await, hold_named(&web, "one").await, hold_named(&all, "b:one").await);
     let seen = web.held_locks().await.unwrap();
     let names: Vec<_> = seen.iter().map(|held| (held.name(), held.holders()[0].lease_left)).collect();
     assert_eq!(names, [("one", Some(30 * SECOND)), ("two", Some(30 * SECOND))]);
@@ -37,7 +33,7 @@ fn label(holder: &HolderInfo) -> Option<&str> {
 async fn held_locks_of_all_types_are_listed_with_their_holders() {
     let (_, locks) = setup();
     let (reading, semaphore) = (locks.read_lock("lock"), locks.permit("lock", 2).lease(10 * SECOND));
-    let plain = hold(&locks, "lock").await;
+    let plain = hold_named(&locks, "lock").await;
     let (one, two) = (reading.try_acquire().await.unwrap().unwrap(), reading.try_acquire().await.unwrap().unwrap());
     let permit = semaphore.try_acquire().await.unwrap().unwrap();
     let held = locks.inspect("lock").await.unwrap();
@@ -103,11 +99,11 @@ async fn broken_lock_is_lost_and_goes_to_the_next_waiter() {
 #[tokio::test(start_paused = true)]
 async fn break_lock_affects_only_the_inspected_holder() {
     let (_, locks) = setup();
-    let first = hold(&locks, "lock").await;
+    let first = hold_named(&locks, "lock").await;
     let seen = inspect(&locks).await;
     first.release().await.unwrap();
     assert_eq!(locks.break_lock(&seen, &seen.holders()[0]).await.unwrap(), BreakOutcome::Free);
-    let second = hold(&locks, "lock").await;
+    let second = hold_named(&locks, "lock").await;
     assert_eq!(locks.break_lock(&seen, &seen.holders()[0]).await.unwrap(), BreakOutcome::ChangedHands);
     assert!(second.held().await.unwrap());
 }
@@ -115,7 +111,7 @@ async fn break_lock_affects_only_the_inspected_holder() {
 #[tokio::test(start_paused = true)]
 async fn inspected_locks_do_not_print_their_token() {
     let (_, locks) = setup();
-    let guard = hold(&locks, "lock").await;
+    let guard = hold_named(&locks, "lock").await;
     let shown = format!("{guard:?} {:?}", locks.held_locks().await.unwrap());
     let token = guard.hand_over().await.unwrap();
     let (secret, _) = token.split_once('@').unwrap();

@@ -5,7 +5,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::lock::Guard;
 
 /// A lock whose short grants last for 3 s.
 fn usual(locks: &Locks) -> LockHandle {
@@ -59,7 +58,7 @@ async fn local_handoff_is_taken_back_from_a_waiter_that_is_not_polled() {
         let wanted = usual(&locks);
         let mut forgotten = Box::pin(wanted.acquire());
         assert!((&mut forgotten).now_or_never().is_none());
-        let elsewhere = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
+        let elsewhere = elsewhere(&store);
         let other = waits(usual(if is_local { &locks } else { &elsewhere })).await;
         store.fail(Op::Release, Fault::ReplyLost, reply_is_lost.into());
         let began = Instant::now();

@@ -84,7 +84,7 @@ async fn metrics_count_grants_by_their_source() {
     let recorder = TestRecorder::of("bellwether_lock_");
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let (store, locks) = setup();
-    let others = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
+    let others = elsewhere(&store);
     let holder = lock(&locks).try_acquire().await.unwrap().unwrap();
     let waiter = |locks: &Locks| {
         let lock = lock(locks);

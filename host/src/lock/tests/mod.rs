@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{LockHandle, LockOptions, Locks};
+use super::{Guard, LockHandle, LockOptions, Locks};
 use crate::error::{Error, Unavailable};
 use crate::names::LockKeys;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
@@ -49,4 +49,17 @@ fn lock(locks: &Locks) -> LockHandle {
 /// The lock `lock` with a lease of 3 s that is not renewed.
 fn passing(locks: &Locks) -> LockHandle {
     locks.lock("lock").lease(3 * SECOND).renew(false).retry(2 * SECOND)
+}
+
+/// The locks of another process.
+fn elsewhere(store: &Arc<UnreliableStore>) -> Locks {
+    Locks::new(Arc::clone(store) as Arc<dyn Store>)
+}
+
+async fn hold(lock: &LockHandle) -> Guard {
+    lock.try_acquire().await.unwrap().unwrap()
+}
+
+async fn hold_named(locks: &Locks, name: &str) -> Guard {
+    hold(&locks.lock(name)).await
 }

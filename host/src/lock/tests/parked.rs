@@ -7,10 +7,6 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use crate::telemetry::test_log::TestLog;
 
-fn elsewhere(store: &Arc<UnreliableStore>) -> Locks {
-    Locks::new(Arc::clone(store) as Arc<dyn Store>)
-}
-
 #[tokio::test(start_paused = true)]
 async fn parked_waiters_cost_one_offer_in_each_round_of_their_loop() {
     for fair in [false, true] {

@@ -40,7 +40,7 @@ async fn lost_guard_blames_the_store_only_for_its_errors() {
 #[tokio::test(start_paused = true)]
 async fn acquire_under_way_reports_what_it_waits_for() {
     let (store, locks) = setup();
-    let elsewhere = lock(&Locks::new(Arc::clone(&store) as Arc<dyn Store>)).try_acquire().await.unwrap().unwrap();
+    let elsewhere = lock(&elsewhere(&store)).try_acquire().await.unwrap().unwrap();
     let lock = lock(&locks);
     assert_eq!(lock.waiting_for(), None);
     store.fail(Op::Attempt, Fault::RequestLost, usize::MAX);

@@ -3,16 +3,11 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::error::LossReason;
-use crate::lock::Guard;
-
-async fn hold(locks: &Locks, name: &str) -> Guard {
-    locks.lock(name).try_acquire().await.unwrap().unwrap()
-}
 
 #[tokio::test(start_paused = true)]
 async fn guard_keeps_its_lock_for_as_long_as_it_lives() {
     let (store, locks) = setup();
-    let guard = hold(&locks, "lock").await;
+    let guard = hold_named(&locks, "lock").await;
     tokio::time::sleep(300 * SECOND).await;
     assert!(guard.held().await.unwrap());
     assert!((28..=31).contains(&store.calls(Op::Renew)), "at a third of the lease: {} times", store.calls(Op::Renew));
@@ -29,7 +24,7 @@ async fn ten_thousand_guards_are_renewed_in_few_requests() {
     let (store, locks) = setup();
     let mut guards = Vec::new();
     for n in 0..10_000 {
-        guards.push(hold(&locks, &format!("{n}")).await);
+        guards.push(hold_named(&locks, &format!("{n}")).await);
         if n % 100 == 0 {
             tokio::time::advance(std::time::Duration::from_millis(1)).await;
         }
@@ -44,7 +39,7 @@ async fn ten_thousand_guards_are_renewed_in_few_requests() {
 #[tokio::test(start_paused = true)]
 async fn loss_is_reported_at_once() {
     let (store, locks) = setup();
-    let guard = hold(&locks, "lock").await;
+    let guard = hold_named(&locks, "lock").await;
     store.inner.release(&guard.held.lock, Release::of(&guard.held.token)).await.unwrap();
     let began = Instant::now();
     assert_eq!(guard.lost().await, LossReason::Gone);
@@ -54,7 +49,7 @@ async fn loss_is_reported_at_once() {
 #[tokio::test(start_paused = true)]
 async fn outage_is_survived_within_the_lease_and_not_beyond() {
     let (store, locks) = setup();
-    let guard = hold(&locks, "lock").await;
+    let guard = hold_named(&locks, "lock").await;
     store.fail(Op::Renew, Fault::RequestLost, 15);
     tokio::time::sleep(60 * SECOND).await;
     assert!(guard.held().await.unwrap());
@@ -67,7 +62,7 @@ async fn outage_is_survived_within_the_lease_and_not_beyond() {
 #[tokio::test(start_paused = true)]
 async fn loss_is_noticed_without_a_call_that_waits_for_it() {
     let (store, locks) = setup();
-    let guard = hold(&locks, "lock").await;
+    let guard = hold_named(&locks, "lock").await;
     store.fail(Op::Renew, Fault::ReplyLost, usize::MAX);
     tokio::time::sleep(200 * SECOND).await;
     assert_eq!(guard.lost().now_or_never(), Some(LossReason::Expired));
@@ -77,9 +72,9 @@ async fn loss_is_noticed_without_a_call_that_waits_for_it() {
 #[tokio::test(start_paused = true)]
 async fn hanging_request_delays_no_other_renewal() {
     let (store, locks) = setup();
-    let first = hold(&locks, "first").await;
+    let first = hold_named(&locks, "first").await;
     tokio::time::sleep(SECOND).await;
-    let second = hold(&locks, "second").await;
+    let second = hold_named(&locks, "second").await;
     store.fail(Op::Renew, Fault::Hangs, 1);
     assert_eq!(first.lost().await, LossReason::Expired, "in time, though its renewal never ends");
     tokio::time::sleep(60 * SECOND).await;
@@ -90,7 +85,7 @@ async fn hanging_request_delays_no_other_renewal() {
 async fn short_lease_is_renewed_in_time() {
     let (store, locks) = setup();
     let ms = std::time::Duration::from_millis;
-    let long = hold(&locks, "long").await;
+    let long = hold_named(&locks, "long").await;
     let short = locks.lock("short").lease(ms(30)).retry(ms(10)).try_acquire().await.unwrap().unwrap();
     tokio::time::sleep(SECOND).await;
     assert!(short.held().await.unwrap() && long.held().await.unwrap(), "though the watchdog slept for the long one");
@@ -100,7 +95,7 @@ async fn short_lease_is_renewed_in_time() {
 #[tokio::test(start_paused = true)]
 async fn renewal_does_not_shorten_an_extension() {
     let (store, locks) = setup();
-    let guard = hold(&locks, "lock").await;
+    let guard = hold_named(&locks, "lock").await;
     guard.extend(60 * SECOND).await.unwrap();
     tokio::time::sleep(65 * SECOND).await;
     assert_eq!(store.calls(Op::Renew), 0);
@@ -112,7 +107,7 @@ async fn renewal_does_not_shorten_an_extension() {
 #[tokio::test(start_paused = true)]
 async fn renewal_without_an_answer_may_end_an_earlier_extension() {
     let (store, locks) = setup();
-    let guard = hold(&locks, "lock").await;
+    let guard = hold_named(&locks, "lock").await;
     tokio::time::sleep(99 * SECOND / 10).await;
     // The store adds a minute, and then resets the lease. The first request is answered, but later.
     store.fail(Op::Extend, Fault::Late(SECOND / 2), 1);
@@ -136,17 +131,17 @@ async fn lasts(guard: &Guard) {
 fn guards_are_renewed_after_the_end_of_another_runtime() {
     let (_, locks) = setup();
     let (first, second) = (runtime(), runtime());
-    let orphan = first.block_on(hold(&locks, "first"));
-    let before = second.block_on(hold(&locks, "before"));
+    let orphan = first.block_on(hold_named(&locks, "first"));
+    let before = second.block_on(hold_named(&locks, "before"));
     drop(first);
     second.block_on(lasts(&before));
-    let after = second.block_on(hold(&locks, "after"));
+    let after = second.block_on(hold_named(&locks, "after"));
     second.block_on(lasts(&after));
     drop(second);
     drop(before);
     // None of the runtimes is left in which they are renewed.
     let third = runtime();
-    let last = third.block_on(hold(&locks, "last"));
+    let last = third.block_on(hold_named(&locks, "last"));
     third.block_on(lasts(&last));
     drop((orphan, after));
 }
@@ -155,8 +150,8 @@ fn guards_are_renewed_after_the_end_of_another_runtime() {
 fn renewal_that_ends_with_its_runtime_is_repeated_in_another() {
     let (store, locks) = setup();
     let (first, second) = (runtime(), runtime());
-    let orphan = first.block_on(hold(&locks, "first"));
-    let guard = second.block_on(hold(&locks, "second"));
+    let orphan = first.block_on(hold_named(&locks, "first"));
+    let guard = second.block_on(hold_named(&locks, "second"));
     store.fail(Op::Renew, Fault::Hangs, 1);
     first.block_on(async {
         while store.calls(Op::Renew) == 0 {

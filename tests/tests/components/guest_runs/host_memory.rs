@@ -8,6 +8,7 @@ use bellwether::store::StoreBuilder;
 use bellwether_tests::Server;
 
 use super::*;
+use crate::fixtures::noise;
 
 const MIB: usize = 1 << 20;
 
@@ -72,13 +73,8 @@ async fn server() -> Server {
     let server = Server::start().unwrap();
     let caches = Caches::new(StoreBuilder::new(server.url()).open().await.unwrap());
     let cache = caches.cache("large").open().unwrap();
-    let mut state = 1_u64;
-    let noise = std::iter::repeat_with(|| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state.to_be_bytes()[0]
-    });
     cache.set_bytes("packed", &vec![0; 15 * MIB], None).await.unwrap();
-    cache.set_bytes("noise", &noise.take(15 * MIB).collect::<Vec<_>>(), None).await.unwrap();
+    cache.set_bytes("noise", &noise(0, 15 * MIB), None).await.unwrap();
     server
 }
 

@@ -8,7 +8,7 @@ use bellwether::{Error, GuestRun, Tenant};
 
 use super::platform::Platform;
 use super::{child, guests};
-use crate::fixtures::{SUCCEEDS, command_around};
+use crate::fixtures::{SUCCEEDS, command_around, noise};
 
 #[test]
 fn hostile_files_are_refused_beside_a_neighbour() {
@@ -41,16 +41,6 @@ async fn all_kinds() {
 /// A guest with an import.
 fn importing(name: &str) -> String {
     command_around(&format!(r#"(import "{name}" (instance (export "f" (func))))"#), SUCCEEDS)
-}
-
-/// Bytes that look random, and are the same each time.
-fn noise(seed: u32, count: usize) -> Vec<u8> {
-    let mut state = u64::from(seed) + 1;
-    let next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state.to_be_bytes()[0]
-    };
-    std::iter::repeat_with(next).take(count).collect()
 }
 
 /// Loads a guest. The error has to be [`Invalid::Component`].

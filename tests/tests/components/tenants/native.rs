@@ -8,10 +8,10 @@ use bellwether::runtime::{GuestPolicy, Runtime, Tenant, TenantQuotas};
 use bellwether::{Cache, Error};
 use bellwether_tests::Server;
 use bellwether_tests::wait::PATIENCE;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use crate::compiled::code_cache;
-use crate::fixtures::CLUSTER;
+use crate::fixtures::{CLUSTER, until};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -28,14 +28,6 @@ fn pages(tenant: &Tenant) -> Cache {
     tenant.caches().cache("pages").near(true).open().unwrap()
 }
 
-async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < end, "waited in vain for {what}");
-        sleep(Duration::from_millis(5)).await;
-    }
-}
-
 async fn reads_a_copy(tenant: &Tenant) -> bool {
     let before = tenant.usage().requests;
     pages(tenant).get::<u32>("k").await.unwrap().unwrap();
@@ -44,7 +36,7 @@ async fn reads_a_copy(tenant: &Tenant) -> bool {
 
 async fn make_copy(tenant: &Tenant) {
     pages(tenant).set("k", &1, None).await.unwrap();
-    eventually("a copy", async || reads_a_copy(tenant).await).await;
+    until("a copy", async || reads_a_copy(tenant).await).await;
 }
 
 async fn check_quotas(runtime: &Runtime) {
@@ -79,7 +71,7 @@ async fn check_removal(runtime: &Runtime) {
     assert!(matches!(vacancy, Found::Vacant(_)));
     let before = tenant.usage().requests;
     let remove = async {
-        eventually("both waiters", async || tenant.usage().requests >= before + 4).await;
+        until("both waiters", async || tenant.usage().requests >= before + 4).await;
         drop(dropped);
         tenant.remove().await
     };
@@ -145,9 +137,9 @@ async fn near_copies_stay_and_are_invalidated_while_other_tenants_come_and_go() 
         make_copy(&passing).await;
         passing.remove().await;
         writer.set("changing", &round, None).await.unwrap();
-        eventually("the change", async || pages(&staying).get::<u32>("changing").await.unwrap() == Some(round)).await;
+        until("the change", async || pages(&staying).get::<u32>("changing").await.unwrap() == Some(round)).await;
         assert!(reads_a_copy(&staying).await, "round {round}");
     }
-    eventually("the end of their tracking", async || server.info("tracking_total_prefixes").unwrap() == 1).await;
-    eventually("no further connections", async || server.info("connected_clients").unwrap() <= connections).await;
+    until("the end of their tracking", async || server.info("tracking_total_prefixes").unwrap() == 1).await;
+    until("no further connections", async || server.info("connected_clients").unwrap() <= connections).await;
 }
