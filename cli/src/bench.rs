@@ -8,13 +8,13 @@ use bellwether::own_files::{self, FileError, Replace};
 use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind};
 use bellwether::stage::component::StageLimits;
 use clap::Args;
-use serde_json::json;
 
 use crate::check::{StageInput, load_stage};
 use crate::failure::{Failure, status};
 use crate::output;
 use crate::settings::Settings;
 use crate::stage_times::{CallTime, document, measure};
+use crate::time::micros;
 
 /// Measures a stage with values of several sizes, each call next to that of the built-in stage.
 ///
@@ -87,8 +87,7 @@ pub(crate) async fn bench(settings: &Settings, options: &Options) -> Result<u8, 
         own_files::write(file, draw(&times).as_bytes(), Replace::Recognised(&is_drawing)).map_err(|why| not_drawn(&why))?;
     }
     if options.json {
-        let time = |time: &CallTime| json!({ "call": time.call, "bytes": time.size, "microseconds": micros(time.time), "builtin_microseconds": micros(time.builtin) });
-        output::json(&times.iter().map(time).collect())?;
+        output::json(&times.into_iter().map(CallTime::to_json).collect())?;
     } else {
         let header = ["call", "value", "time", "throughput", "built-in", "factor"].map(str::to_owned);
         output::table(&[vec![header], times.iter().map(row).collect()].concat())?;
@@ -110,10 +109,6 @@ fn row(CallTime { call, size, time, builtin }: &CallTime) -> [String; 6] {
         format!("{:.1} µs", micros(*builtin)),
         format!("{:.1} ×", time.as_secs_f64() / builtin.as_secs_f64()),
     ]
-}
-
-fn micros(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e6
 }
 
 /// The size of the drawing of one call, and the room around it, in pixels.

@@ -14,9 +14,8 @@ use serde_json::json;
 pub(crate) use self::input::read_stdin;
 use self::input::{Form, Input};
 use crate::failure::{Failure, status};
-use crate::owner::{OwnedCache, Owner};
+use crate::owner::{CacheAccess, OwnedCache};
 use crate::settings::Settings;
-use crate::stages::Stages;
 use crate::value::Json;
 use crate::{output, time, value};
 
@@ -34,15 +33,12 @@ struct Entry {
     content: Option<String>,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 impl Entry {
     async fn cache(&self, settings: &Settings) -> Result<OwnedCache<'_>, Failure> {
-        self.owner.cache(settings, &self.cache, &self.stages).await
+        self.access.cache(settings, &self.cache).await
     }
 }
 
@@ -183,10 +179,7 @@ pub(crate) struct Delete {
     json: bool,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// Prints the time until an entry expires, or `persistent`.
@@ -210,10 +203,7 @@ pub(crate) async fn get(settings: &Settings, command: &Get) -> Result<u8, Failur
     let content = content(command.entry.content.as_deref())?;
     let cache = command.entry.cache(settings).await?.open()?;
     let Some(Peeked { value: bytes, due }) = cache.peek_cbor(&command.entry.key, content.as_deref()).await? else {
-        if command.json {
-            output::json(&json!({ "found": false }))?;
-        }
-        return Ok(status::ABSENT);
+        return output::yes_or_no(command.json, "found", false);
     };
     if command.cbor {
         return output::bytes(&bytes).map(|()| 0);
@@ -256,10 +246,7 @@ pub(crate) async fn set(settings: &Settings, command: &Set) -> Result<u8, Failur
     } else {
         contract::set(&cache, [(key, value.into())], content, options).await.map(|_| true)?
     };
-    if command.json {
-        output::json(&json!({ "stored": stored }))?;
-    }
-    Ok(u8::from(!stored))
+    output::yes_or_no(command.json, "stored", stored)
 }
 
 /// Performs [`Increment`].
@@ -279,10 +266,7 @@ pub(crate) async fn touch(settings: &Settings, command: &Touch) -> Result<u8, Fa
         return Err(Failure::usage("the cache has no expiry, so the entry would stay for ever: give --expire"));
     }
     let found = cache.touch(key, command.expire).await?;
-    if command.json {
-        output::json(&json!({ "found": found }))?;
-    }
-    Ok(if found { 0 } else { status::ABSENT })
+    output::yes_or_no(command.json, "found", found)
 }
 
 /// Performs [`Delete`].
@@ -291,7 +275,7 @@ pub(crate) async fn delete(settings: &Settings, command: &Delete) -> Result<u8, 
     if command.pattern.is_none() && command.key.is_none() {
         return Err(Failure::usage("there is nothing to delete: give KEY or --pattern"));
     }
-    let cache = command.owner.cache(settings, &command.cache, &command.stages).await?.open()?;
+    let cache = command.access.cache(settings, &command.cache).await?.open()?;
     let mut deleted = 0;
     if let Some(pattern) = &command.pattern {
         deleted += cache.delete_pattern(pattern).await?;
@@ -312,10 +296,7 @@ pub(crate) async fn ttl(settings: &Settings, command: &Ttl) -> Result<u8, Failur
     let content = content(command.entry.content.as_deref())?;
     let cache = command.entry.cache(settings).await?.open()?;
     let Some(lifetime) = cache.lifetime(named(&command.entry.key, content.as_deref())?).await? else {
-        if command.json {
-            output::json(&json!({ "found": false }))?;
-        }
-        return Ok(status::ABSENT);
+        return output::yes_or_no(command.json, "found", false);
     };
     if command.json {
         let mut object = json!({ "found": true, "ttl_ms": lifetime.kept.map(millis) });

@@ -8,9 +8,8 @@ use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
 use clap::Args;
 
 use crate::failure::Failure;
-use crate::owner::Owner;
+use crate::owner::CacheAccess;
 use crate::settings::Settings;
-use crate::stages::Stages;
 use crate::time;
 
 const HEADING: &str = "HTTP cache";
@@ -85,16 +84,13 @@ pub(crate) struct Purge {
     ignored: Ignored,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// Performs [`Purge`].
 pub(crate) async fn purge(settings: &Settings, command: &Purge) -> Result<u8, Failure> {
     let options = CacheOptions { ignored: command.ignored.clone(), ..CacheOptions::default() };
-    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
+    let owned = command.access.cache(settings, &command.cache).await?;
     let cache = options.open(&owned.caches, &settings.http()?, &command.cache)?;
     for url in &command.urls {
         cache.purge(url).await?;

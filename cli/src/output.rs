@@ -14,7 +14,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, status};
 use crate::held_warning::{self, LogWriter};
 use crate::json_log::{self, JsonLines};
 use crate::settings::Settings;
@@ -72,6 +72,17 @@ pub(crate) fn cell(text: &str) -> String {
 /// As [`bytes`].
 pub(crate) fn json(value: &serde_json::Value) -> Result<(), Failure> {
     if io::stdout().is_terminal() { line(&format!("{value:#}")) } else { line(&value.to_string()) }
+}
+
+/// The exit status for an answer of yes or no. With `--json`, this also prints the answer as the only field of an object.
+///
+/// # Errors
+/// As [`bytes`].
+pub(crate) fn yes_or_no(as_json: bool, field: &str, is_yes: bool) -> Result<u8, Failure> {
+    if as_json {
+        json(&serde_json::json!({ field: is_yes }))?;
+    }
+    Ok(if is_yes { 0 } else { status::ABSENT })
 }
 
 /// Prints why the program fails.

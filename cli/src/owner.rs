@@ -20,6 +20,16 @@ pub(crate) struct Owner {
     guest: Option<String>,
 }
 
+/// The options that say whose caches a command uses, and with which stages.
+#[derive(Debug, Args)]
+pub(crate) struct CacheAccess {
+    #[command(flatten)]
+    owner: Owner,
+
+    #[command(flatten)]
+    stages: Stages,
+}
+
 /// One cache of one owner.
 pub(crate) struct OwnedCache<'a> {
     pub(crate) runtime: Runtime,
@@ -37,20 +47,26 @@ impl Owner {
         Self { guest }
     }
 
-    /// All caches that the options mean.
-    pub(crate) async fn inventory(&self, settings: &Settings, stages: &Stages) -> Result<(Runtime, Inventory), Failure> {
-        settings.shared_caches(self.guest.as_deref(), stages).await
-    }
-
     pub(crate) async fn cache<'a>(
         &self,
         settings: &Settings,
         name: &'a str,
         stages: &'a Stages,
     ) -> Result<OwnedCache<'a>, Failure> {
-        let (runtime, inventory) = self.inventory(settings, stages).await?;
+        let (runtime, inventory) = settings.shared_caches(self.guest.as_deref(), stages).await?;
         let (caches, unclear) = inventory.owner_of(name)?;
         Ok(OwnedCache { runtime, caches, name, stages, namesakes: inventory.only_cache(name), unclear })
+    }
+}
+
+impl CacheAccess {
+    /// All caches that the options mean.
+    pub(crate) async fn inventory(&self, settings: &Settings) -> Result<(Runtime, Inventory), Failure> {
+        settings.shared_caches(self.owner.guest.as_deref(), &self.stages).await
+    }
+
+    pub(crate) async fn cache<'a>(&'a self, settings: &Settings, name: &'a str) -> Result<OwnedCache<'a>, Failure> {
+        self.owner.cache(settings, name, &self.stages).await
     }
 }
 

@@ -16,16 +16,11 @@ use tokio::time::sleep;
 use crate::failure::{Failure, status};
 use crate::session;
 
-/// Listens for the signals that ask a program to end. While it exists, they do not end this program by themselves.
-pub(crate) struct Signals {
-    interrupt: Listener,
-    terminate: Listener,
-    hangup: Listener,
-    quit: Listener,
-}
+/// Listens for a group of signals. While it exists, they do not end this program by themselves.
+pub(crate) struct Signals([Listener; 4]);
 
 impl Signals {
-    /// Starts listening.
+    /// Starts listening for the signals that ask a program to end.
     ///
     /// # Errors
     /// If the system refuses a signal handler.
@@ -44,22 +39,27 @@ impl Signals {
         Ok((Self::with_hangup(Listener { signal: Signal::HUP, handler: None })?, Reloads { hangup, ends_with_terminal }))
     }
 
+    /// Starts listening for signals that do not ask a program to end. From then on they have no effect on this program.
+    ///
+    /// # Errors
+    /// If the system refuses a signal handler.
+    pub(crate) fn listen_for_others() -> Result<Self, Failure> {
+        let of = Listener::of;
+        Ok(Self([of(Signal::USR1)?, of(Signal::USR2)?, of(Signal::ALARM)?, of(Signal::WINCH)?]))
+    }
+
     fn with_hangup(hangup: Listener) -> Result<Self, Failure> {
-        Ok(Self {
-            interrupt: Listener::of(Signal::INT)?,
-            terminate: Listener::of(Signal::TERM)?,
-            hangup,
-            quit: Listener::of(Signal::QUIT)?,
-        })
+        Ok(Self([Listener::of(Signal::INT)?, Listener::of(Signal::TERM)?, hangup, Listener::of(Signal::QUIT)?]))
     }
 
     /// The next signal. Can be dropped and called again without missing one.
     pub(crate) async fn next(&mut self) -> Signal {
+        let [first, second, third, fourth] = &mut self.0;
         tokio::select! {
-            signal = self.interrupt.next() => signal,
-            signal = self.terminate.next() => signal,
-            signal = self.hangup.next() => signal,
-            signal = self.quit.next() => signal,
+            signal = first.next() => signal,
+            signal = second.next() => signal,
+            signal = third.next() => signal,
+            signal = fourth.next() => signal,
         }
     }
 
@@ -87,39 +87,6 @@ impl Reloads {
     pub(crate) async fn next(&mut self) -> bool {
         self.hangup.next().await;
         !self.ends_with_terminal || session::terminal().is_some()
-    }
-}
-
-/// Listens for signals that do not ask a program to end.
-pub(crate) struct Others {
-    user_1: Listener,
-    user_2: Listener,
-    alarm: Listener,
-    window: Listener,
-}
-
-impl Others {
-    /// Starts listening. From then on these signals have no effect on this program.
-    ///
-    /// # Errors
-    /// If the system refuses a signal handler.
-    pub(crate) fn listen() -> Result<Self, Failure> {
-        Ok(Self {
-            user_1: Listener::of(Signal::USR1)?,
-            user_2: Listener::of(Signal::USR2)?,
-            alarm: Listener::of(Signal::ALARM)?,
-            window: Listener::of(Signal::WINCH)?,
-        })
-    }
-
-    /// The next signal. Can be dropped and called again without missing one.
-    pub(crate) async fn next(&mut self) -> Signal {
-        tokio::select! {
-            signal = self.user_1.next() => signal,
-            signal = self.user_2.next() => signal,
-            signal = self.alarm.next() => signal,
-            signal = self.window.next() => signal,
-        }
     }
 }
 

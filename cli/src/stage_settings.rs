@@ -76,14 +76,6 @@ impl SettingOptions {
         });
         settings.collect()
     }
-
-    /// The settings of the only component.
-    ///
-    /// # Errors
-    /// As [`SettingOptions::of`].
-    pub(crate) fn of_only(&self, component: &str) -> Result<StageSettings, Failure> {
-        self.over(StageSettings::default(), component)
-    }
 }
 
 /// The place of the component that a setting belongs to, and the setting's own name.

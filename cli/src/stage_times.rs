@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use bellwether::cache::StageChoice;
-use bellwether::error::StageFault;
 use bellwether::stage::Stages;
 use bellwether::stage::component::StageComponent;
 use bytes::Bytes;
 use ciborium::Value;
+use serde_json::json;
 
 use crate::failure::Failure;
+use crate::time::micros;
 use crate::value::to_cbor;
 
 /// How long a call takes, and the same call of the built-in stage.
@@ -22,6 +23,13 @@ pub(crate) struct CallTime {
     pub(crate) builtin: Duration,
 }
 
+impl CallTime {
+    pub(crate) fn to_json(self) -> serde_json::Value {
+        let Self { call, size, time, builtin } = self;
+        json!({ "call": call, "bytes": size, "microseconds": micros(time), "builtin_microseconds": micros(builtin) })
+    }
+}
+
 /// Measures all calls of a component with this value, and a key of this size. Calls that fail are left out.
 pub(crate) async fn measure(component: &StageComponent, value: &Value, key_size: usize) -> Result<Vec<CallTime>, Failure> {
     let stages = Stages::builtin();
@@ -29,62 +37,33 @@ pub(crate) async fn measure(component: &StageComponent, value: &Value, key_size:
     let mut times = Times { size: value.len(), measured: Vec::new() };
     if let (Some(ours), Some(theirs)) = (component.serializer(), stages.serializer(&StageChoice::Default)?) {
         let theirs = theirs.stage();
-        times
-            .add(
-                "serialize",
-                async || done(&ours.serialize(value.clone()).await),
-                async || done(&theirs.serialize(value.clone()).await),
-            )
-            .await;
+        let stage = async || ours.serialize(value.clone()).await.is_ok();
+        times.add("serialize", stage, async || theirs.serialize(value.clone()).await.is_ok()).await;
         if let (Ok(one), Ok(other)) = (ours.serialize(value.clone()).await, theirs.serialize(value.clone()).await) {
-            times
-                .add(
-                    "deserialize",
-                    async || done(&ours.deserialize(one.clone()).await),
-                    async || done(&theirs.deserialize(other.clone()).await),
-                )
-                .await;
+            let stage = async || ours.deserialize(one.clone()).await.is_ok();
+            times.add("deserialize", stage, async || theirs.deserialize(other.clone()).await.is_ok()).await;
         }
     }
     if let (Some(ours), Some(theirs)) = (component.compressor(), stages.compressor(&StageChoice::Default)?) {
         let (theirs, max) = (theirs.stage(), value.len() as u64);
-        times
-            .add(
-                "compress",
-                async || done(&ours.compress(value.clone()).await),
-                async || done(&theirs.compress_always(value.clone()).await),
-            )
-            .await;
+        let stage = async || ours.compress(value.clone()).await.is_ok();
+        times.add("compress", stage, async || theirs.compress_always(value.clone()).await.is_ok()).await;
         if let (Ok(Some(one)), Ok(other)) = (ours.compress(value.clone()).await, theirs.compress_always(value.clone()).await) {
-            times
-                .add(
-                    "decompress",
-                    async || done(&ours.decompress(one.clone(), max).await),
-                    async || done(&theirs.decompress(other.clone(), max).await),
-                )
-                .await;
+            let stage = async || ours.decompress(one.clone(), max).await.is_ok();
+            times.add("decompress", stage, async || theirs.decompress(other.clone(), max).await.is_ok()).await;
         }
     }
     if let (Some(ours), Some(theirs)) = (component.identity(), stages.identity(&StageChoice::Default)?) {
         let (theirs, key) = (theirs.stage(), format!("k/{}", "k".repeat(key_size.clamp(2, MAX_KEY) - 2)));
         times.size = key.len();
-        times
-            .add(
-                "generate",
-                async || done(&ours.generate("cache", &key, None).await),
-                async || done(&theirs.generate("cache", &key, None).await),
-            )
-            .await;
+        let stage = async || ours.generate("cache", &key, None).await.is_ok();
+        times.add("generate", stage, async || theirs.generate("cache", &key, None).await.is_ok()).await;
     }
     Ok(times.measured)
 }
 
 /// The longest key of a cache, by default.
 const MAX_KEY: usize = 16 * 1024;
-
-fn done<T>(called: &Result<T, StageFault>) -> bool {
-    called.is_ok()
-}
 
 struct Times {
     size: usize,

@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 
 use super::{eviction, formats};
 use crate::failure::Failure;
-use crate::owner::Owner;
+use crate::owner::CacheAccess;
 use crate::settings::Settings;
-use crate::stages::Stages;
 use crate::{output, time};
 
 /// Lists the keys of a cache's entries.
@@ -47,15 +46,12 @@ pub(super) struct Keys {
     json: bool,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// Performs [`Keys`].
 pub(super) async fn keys(settings: &Settings, command: &Keys) -> Result<u8, Failure> {
-    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
+    let owned = command.access.cache(settings, &command.cache).await?;
     let cache = owned.open()?;
     eviction::warn(&owned.runtime).await;
     let found = cache.list(&command.pattern, command.limit).await?;

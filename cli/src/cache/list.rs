@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 use super::{MAX_NOTES, eviction, formats};
 use crate::failure::Failure;
 use crate::output;
-use crate::owner::Owner;
+use crate::owner::CacheAccess;
 use crate::settings::Settings;
-use crate::stages::Stages;
 
 /// Lists all caches of all tenants, with the keys and formats of their entries.
 ///
@@ -32,15 +31,12 @@ pub(super) struct List {
     json: bool,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// Performs [`List`].
 pub(super) async fn list(settings: &Settings, command: &List) -> Result<u8, Failure> {
-    let (runtime, inventory) = command.owner.inventory(settings, &command.stages).await?;
+    let (runtime, inventory) = command.access.inventory(settings).await?;
     eviction::warn(&runtime).await;
     let caches = command.cache.as_deref().into_iter().fold(inventory, Inventory::only_cache).list().await?;
     if command.json {

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::failure::{Failure, status};
-use crate::owner::Owner;
+use crate::owner::{CacheAccess, Owner};
 use crate::settings::Settings;
 use crate::stages::Stages;
 use crate::{encryption, entry, http_cache, output, prompt, tune};
@@ -73,10 +73,7 @@ struct Invalidate {
     json: bool,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// The entries to invalidate.
@@ -134,7 +131,7 @@ pub(crate) async fn cache(settings: &Settings, options: &Options) -> Result<u8, 
 }
 
 async fn invalidate(settings: &Settings, command: &Invalidate) -> Result<u8, Failure> {
-    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
+    let owned = command.access.cache(settings, &command.cache).await?;
     let cache = owned.open()?;
     match &command.which {
         Which { pattern: Some(pattern), .. } => {
@@ -142,13 +139,7 @@ async fn invalidate(settings: &Settings, command: &Invalidate) -> Result<u8, Fai
             owned.note_other_tenants().await;
             report_deleted(deleted, command.json)
         }
-        Which { tag: Some(tag), .. } => {
-            let invalidated = cache.invalidate_tag(tag).await?;
-            if command.json {
-                output::json(&json!({ "invalidated": invalidated }))?;
-            }
-            Ok(if invalidated { 0 } else { status::ABSENT })
-        }
+        Which { tag: Some(tag), .. } => output::yes_or_no(command.json, "invalidated", cache.invalidate_tag(tag).await?),
         Which { pattern: None, tag: None } => Err(Failure::usage("there is nothing to invalidate: give --pattern or --tag")),
     }
 }

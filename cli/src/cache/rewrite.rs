@@ -11,9 +11,8 @@ use super::advice::{self, Advice};
 use super::{eviction, plan};
 use crate::failure::{Failure, status};
 use crate::output;
-use crate::owner::Owner;
+use crate::owner::CacheAccess;
 use crate::settings::Settings;
-use crate::stages::Stages;
 
 /// Moves entries to the present key, serializer and compressor, for all tenants.
 ///
@@ -62,10 +61,7 @@ pub(super) struct Rewrite {
     json: bool,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// Encrypts the entries of one cache of one tenant with its present key.
@@ -79,10 +75,7 @@ pub(super) struct Reencrypt {
     cache: String,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// Performs [`Rewrite`].
@@ -90,7 +83,7 @@ pub(super) async fn rewrite(settings: &Settings, command: &Rewrite) -> Result<u8
     let &Rewrite { dry_run, keys_only, decrypt, accept_added_fields, .. } = command;
     let patterns = command.unknown_tenants.iter().flatten().map(|pattern| Glob::new(pattern)).collect::<Result<Vec<_>, _>>()?;
     let has_patterns = !patterns.is_empty();
-    let (runtime, inventory) = command.owner.inventory(settings, &command.stages).await?;
+    let (runtime, inventory) = command.access.inventory(settings).await?;
     let inventory = command.cache.as_deref().into_iter().fold(inventory, Inventory::only_cache);
     let inventory = patterns.into_iter().fold(inventory, Inventory::with_unknown_tenants);
     let options = RewriteOptions::default().dry_run(dry_run).keys_only(keys_only).decrypt(decrypt);
@@ -169,7 +162,7 @@ async fn with_progress_bar(inventory: &Inventory, options: RewriteOptions) -> Re
 
 /// Performs [`Reencrypt`].
 pub(super) async fn reencrypt(settings: &Settings, command: &Reencrypt) -> Result<u8, Failure> {
-    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
+    let owned = command.access.cache(settings, &command.cache).await?;
     let cache = owned.open_to_write()?;
     eviction::warn(&owned.runtime).await;
     let count = cache.reencrypt().await;

@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 use super::{eviction, formats};
 use crate::failure::Failure;
 use crate::output;
-use crate::owner::Owner;
+use crate::owner::CacheAccess;
 use crate::settings::Settings;
-use crate::stages::Stages;
 
 /// Shows how many entries a cache has, how large they are, and which stages wrote them.
 ///
@@ -40,15 +39,12 @@ pub(super) struct ShowStats {
     json: bool,
 
     #[command(flatten)]
-    owner: Owner,
-
-    #[command(flatten)]
-    stages: Stages,
+    access: CacheAccess,
 }
 
 /// Performs [`ShowStats`].
 pub(super) async fn stats(settings: &Settings, command: &ShowStats) -> Result<u8, Failure> {
-    let owned = command.owner.cache(settings, &command.cache, &command.stages).await?;
+    let owned = command.access.cache(settings, &command.cache).await?;
     let cache = owned.open()?;
     eviction::warn(&owned.runtime).await;
     let sample = if command.full { u64::MAX } else { command.sample };

@@ -129,21 +129,15 @@ async fn check(
 
     let first = run(Box::new(|_, _| Fate::Done)).await?;
     report.tried = 1;
-    match &first.end {
-        End::Good => {}
-        End::Bad(status) => {
-            report.problem(
-                "fails although the store works",
-                "a store in memory, without any entries",
-                with_output(status, &first.printed),
-            );
-            return Ok(());
-        }
-        End::Failed(why) => {
-            let result = with_output(&without_output(why), &first.printed);
-            report.problem("fails although the store works", "a store in memory, without any entries", result);
-            return Ok(());
-        }
+    let fault = match &first.end {
+        End::Good => None,
+        End::Bad(status) => Some(status.clone()),
+        End::Failed(why) => Some(without_output(why)),
+    };
+    if let Some(fault) = fault {
+        let result = with_output(&fault, &first.printed);
+        report.problem("fails although the store works", "a store in memory, without any entries", result);
+        return Ok(());
     }
     // The code is in the cache by now.
     let began = Instant::now();

@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::output;
 use crate::stage_times::CallTime;
+use crate::time::micros;
 
 /// The longest input that is printed, and the longest result, in characters.
 const INPUT: usize = 200;
@@ -18,6 +19,7 @@ const RESULT: usize = 1_000;
 const EXAMPLES: usize = 5;
 
 /// What a check has found about a component.
+#[derive(Default)]
 pub(super) struct Report {
     file: String,
     kind: String,
@@ -66,21 +68,7 @@ impl Report {
     pub(super) fn of(file: &Path, size: u64, info: &ComponentInfo) -> Self {
         let kinds: Vec<_> = info.stages().iter().map(ToString::to_string).collect();
         let kind = if kinds.is_empty() { info.kind().to_string() } else { kinds.join(", ") };
-        Self {
-            file: file.display().to_string(),
-            kind,
-            size,
-            load: None,
-            run: None,
-            memory: None,
-            tried: 0,
-            refused: 0,
-            calls: Vec::new(),
-            remarks: Vec::new(),
-            comparison: None,
-            problems: Vec::new(),
-            advice: Vec::new(),
-        }
+        Self { file: file.display().to_string(), kind, size, ..Self::default() }
     }
 
     /// Adds a problem, unless there are enough examples of it.
@@ -141,7 +129,6 @@ impl Report {
 
     fn to_json(&self) -> serde_json::Value {
         let problem = |Problem { what, input, result, .. }: &Problem| json!({ "what": what, "input": input, "result": result });
-        let call = |CallTime { call, size, time, builtin }: &CallTime| json!({ "call": call, "bytes": size, "microseconds": micros(*time), "builtin_microseconds": micros(*builtin) });
         json!({
             "file": self.file,
             "kind": self.kind,
@@ -150,7 +137,7 @@ impl Report {
             "load_milliseconds": self.load.map(millis),
             "run_milliseconds": self.run.map(millis),
             "memory": self.memory,
-            "calls": self.calls.iter().map(call).collect::<Vec<_>>(),
+            "calls": self.calls.iter().copied().map(CallTime::to_json).collect::<Vec<_>>(),
             "tried": self.tried,
             "accepted": self.tried - self.refused,
             "refused": self.refused,
@@ -168,10 +155,6 @@ impl Report {
 
 fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
-}
-
-fn micros(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e6
 }
 
 fn shortened(text: &str, longest: usize) -> String {

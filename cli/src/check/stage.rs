@@ -29,7 +29,7 @@ pub(crate) struct StageInput {
 
 impl StageInput {
     pub(crate) fn settings_of(&self, file: &Path) -> Result<StageSettings, Failure> {
-        self.settings.of_only(&stages::name_of(file))
+        self.settings.over(StageSettings::default(), &stages::name_of(file))
     }
 }
 

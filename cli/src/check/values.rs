@@ -107,23 +107,11 @@ fn at_the_limits() -> Vec<Value> {
 
 /// Smaller values that are parts of this one, the smallest first.
 pub(super) fn smaller(value: &Value) -> Vec<Value> {
-    let without = |length: usize| (0..length).filter(move |_| length > 1);
     match value {
-        Value::Array(items) => {
-            let rest = without(items.len()).map(|at| {
-                let mut rest = items.clone();
-                rest.remove(at);
-                Value::Array(rest)
-            });
-            items.iter().cloned().chain(rest).collect()
-        }
+        Value::Array(items) => items.iter().cloned().chain(without_one(items).map(Value::Array)).collect(),
         Value::Map(entries) => {
-            let rest = without(entries.len()).map(|at| {
-                let mut rest = entries.clone();
-                rest.remove(at);
-                Value::Map(rest)
-            });
-            entries.iter().flat_map(|(key, value)| [value.clone(), key.clone()]).chain(rest).collect()
+            let parts = entries.iter().flat_map(|(key, value)| [value.clone(), key.clone()]);
+            parts.chain(without_one(entries).map(Value::Map)).collect()
         }
         Value::Text(text) if !text.is_empty() => {
             let half = text.chars().count() / 2;
@@ -138,6 +126,11 @@ pub(super) fn smaller(value: &Value) -> Vec<Value> {
         }
         _ => Vec::new(),
     }
+}
+
+/// The copies that lack one item each, and are not empty.
+fn without_one<T: Clone>(items: &[T]) -> impl Iterator<Item = Vec<T>> {
+    (0..items.len()).filter(move |_| items.len() > 1).map(move |at| [&items[..at], &items[at + 1..]].concat())
 }
 
 /// The name of a value's type.

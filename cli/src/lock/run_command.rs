@@ -16,7 +16,7 @@ use super::signal_relay::SignalRelay;
 use super::target::Hold;
 use super::{MIN_LEASE, Options};
 use crate::failure::{Failure, status};
-use crate::signals::{Others, Signals};
+use crate::signals::Signals;
 use crate::{output, time};
 
 /// Why it is unknown whether the lock was released, if the store has not said anything else.
@@ -110,7 +110,7 @@ async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Res
         (enclosing_locks::VARIABLE, enclosing.as_str()),
     ];
     // Before the command starts, so that none is missed.
-    let mut others = Others::listen()?;
+    let mut others = Signals::listen_for_others()?;
     let in_foreground = child::in_foreground();
     // The relay starts its witness first too: Ctrl-Z in the middle of a start would stop the new process, and this program would wait for it.
     let mut relay = SignalRelay::new(&options.command, in_foreground);

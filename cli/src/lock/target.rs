@@ -274,6 +274,16 @@ enum Guards {
     Several(MultiGuard),
 }
 
+/// Makes the same call on either type of guard.
+macro_rules! with_guard {
+    ($hold:ident, |$guard:ident| $call:expr) => {
+        match &$hold.guards {
+            Guards::One($guard) => $call,
+            Guards::Several($guard) => $call,
+        }
+    };
+}
+
 impl Hold {
     fn new(guard: Guard, form: LockType) -> Self {
         Self { guards: Guards::One(guard), form }
@@ -289,10 +299,7 @@ impl Hold {
 
     /// A number larger than that of every earlier holder.
     pub(crate) fn fence(&self) -> u64 {
-        match &self.guards {
-            Guards::One(guard) => guard.fence(),
-            Guards::Several(guards) => guards.fence(),
-        }
+        with_guard!(self, |guard| guard.fence())
     }
 
     /// Its names in the store.
@@ -305,35 +312,22 @@ impl Hold {
 
     /// Waits until the lock is known to be lost.
     pub(crate) async fn lost(&self) -> LossReason {
-        match &self.guards {
-            Guards::One(guard) => guard.lost().await,
-            Guards::Several(guards) => guards.lost().await,
-        }
+        with_guard!(self, |guard| guard.lost().await)
     }
 
     /// How long the lease lasts without another renewal.
     pub(crate) fn valid_for(&self) -> Duration {
-        let left = match &self.guards {
-            Guards::One(guard) => guard.valid_for(),
-            Guards::Several(guards) => guards.valid_for(),
-        };
-        left.unwrap_or(Duration::MAX)
+        with_guard!(self, |guard| guard.valid_for()).unwrap_or(Duration::MAX)
     }
 
     /// How the lock was lost, and why its renewals failed; `None` while it is held.
     pub(crate) fn loss(&self) -> Option<LossReport> {
-        match &self.guards {
-            Guards::One(guard) => guard.loss(),
-            Guards::Several(guards) => guards.loss(),
-        }
+        with_guard!(self, |guard| guard.loss())
     }
 
     /// Asks the store whether the lock is still held, so that [`Hold::loss`] knows. Without an answer, the lease decides.
     pub(crate) async fn verify(&self) {
-        let _ = match &self.guards {
-            Guards::One(guard) => guard.held().await,
-            Guards::Several(guards) => guards.held().await,
-        };
+        let _ = with_guard!(self, |guard| guard.held().await);
     }
 
     /// Releases the lock.
@@ -341,10 +335,7 @@ impl Hold {
     /// # Errors
     /// As [`Guard::release`].
     pub(crate) async fn release(&self) -> Result<(), Error> {
-        match &self.guards {
-            Guards::One(guard) => guard.release().await,
-            Guards::Several(guards) => guards.release().await,
-        }
+        with_guard!(self, |guard| guard.release().await)
     }
 
     /// Whether the store still has any of it as held.

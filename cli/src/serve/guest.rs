@@ -108,10 +108,6 @@ impl Guest {
         &self.tenant
     }
 
-    pub(super) fn policy(&self) -> Arc<GuestPolicy> {
-        self.tenant.current_policy()
-    }
-
     pub(super) fn handler(&self) -> &Arc<HttpGuest> {
         &self.handler
     }

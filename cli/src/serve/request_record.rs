@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
+use bellwether::spans;
 use bytes::Bytes;
 use http::{Response, StatusCode, header};
 use http_body::{Body, Frame, SizeHint};
@@ -71,7 +72,7 @@ impl RequestRecord {
 
     fn break_off(&mut self, culprit: Culprit) {
         if !matches!(std::mem::replace(&mut self.phase, Phase::Ended), Phase::Ended) {
-            request_trace::fail(&self.span, if culprit == Culprit::Handler { "body_broken" } else { "client_closed" });
+            spans::fail(&self.span, if culprit == Culprit::Handler { "body_broken" } else { "client_closed" });
             request_metrics::count_incomplete(&self.guest, culprit);
         }
     }
@@ -81,11 +82,11 @@ impl Drop for RequestRecord {
     fn drop(&mut self) {
         match self.phase {
             Phase::BeforeHead if self.activity.has_stalled() => {
-                request_trace::fail(&self.span, "client_stalled");
+                spans::fail(&self.span, "client_stalled");
                 self.count(StatusCode::REQUEST_TIMEOUT.as_u16());
             }
             Phase::BeforeHead => {
-                request_trace::fail(&self.span, "client_closed");
+                spans::fail(&self.span, "client_closed");
                 self.count(CLIENT_CLOSED);
             }
             Phase::Body { waits_for_handler: true } => self.break_off(Culprit::Client),

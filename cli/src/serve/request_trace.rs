@@ -47,11 +47,6 @@ pub(super) fn end(span: &Span, status: StatusCode) {
     }
 }
 
-/// Records that the client has not got a whole response.
-pub(super) fn fail(span: &Span, error_type: &'static str) {
-    spans::fail(span, error_type);
-}
-
 fn exported_span<B>(request: &Request<B>, client: SocketAddr, route: Option<&str>) -> Span {
     let (names, server) = (method_names(request.method()), server(request));
     let route = route.map(|route| if route.is_empty() { "/" } else { route });

@@ -86,7 +86,7 @@ impl Routes {
             let Some(served) = guests.get(route.guest()) else { continue };
             let (guest, api) = (served.handler(), served.api().cloned());
             let access = Access::of_route(served, route, listen, options.allow_anonymous || config.allow_anonymous)?;
-            let open = |name| options.cache.open(&served.policy().route_caches(&runtime.caches()), config, name);
+            let open = |name| options.cache.open(&served.tenant().current_policy().route_caches(&runtime.caches()), config, name);
             let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(HttpGuest::clone(guest)));
             let (name, guest) = (route.guest().into(), Arc::clone(guest));
             apps.push(Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached, access, api }));

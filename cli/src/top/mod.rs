@@ -13,7 +13,7 @@ use self::screen::View;
 use self::terminal::{FullScreen, Input};
 use crate::failure::Failure;
 use crate::settings::Settings;
-use crate::signals::{self, Others, Signals};
+use crate::signals::{self, Signals};
 use crate::stages::Stages;
 use crate::time;
 
@@ -79,7 +79,7 @@ pub(crate) async fn top(settings: &Settings, options: &Options) -> Result<u8, Fa
     }
 
     // From here on, no signal that can be handled ends the program with the terminal in disorder.
-    let (mut ending, _ignored) = (Signals::listen()?, Others::listen()?);
+    let (mut ending, _ignored) = (Signals::listen()?, Signals::listen_for_others()?);
     let mut screen = FullScreen::enter()?;
     let mut inputs = terminal::inputs()?;
     loop {

@@ -1,7 +1,6 @@
 //! Chooses among the trials, and prints them with the steps to switch.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bellwether::cache::Cache;
 use bellwether::error::StageKind;
@@ -17,6 +16,7 @@ use super::trial::{Candidate, Figures, Trial};
 use crate::failure::Failure;
 use crate::output;
 use crate::stages::Stages;
+use crate::time::micros;
 
 /// How much memory a change has to save, in percent. Less is within the error of a sample.
 const MIN_SAVING: u64 = 5;
@@ -221,8 +221,4 @@ fn as_seen_from(config: Option<&Path>, file: &Path) -> PathBuf {
         return file.to_owned();
     }
     std::path::absolute(file).unwrap_or_else(|_| file.to_owned())
-}
-
-fn micros(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e6
 }
