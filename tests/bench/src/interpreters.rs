@@ -14,6 +14,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty};
 use tempfile::TempDir;
 
+use crate::http::{CACHE, KEY, TEXT};
 use crate::measure::{Figure, in_turn_async};
 use crate::processes::this_program;
 use crate::report::Report;
@@ -22,9 +23,6 @@ use crate::report::Report;
 pub(crate) const HAS_COMPILER: &str = "BENCH_HAS_COMPILER";
 
 const LANGUAGES: [(&str, &str); 2] = [("python", "≤ 0.1 ×"), ("typescript", "≤ 0.15 ×")];
-
-/// What the handlers of `handlers/` respond with.
-const PAGE: &str = "a page that is in the cache";
 
 /// The arguments of the process for one language.
 #[derive(Debug, clap::Args)]
@@ -117,7 +115,7 @@ impl Host {
         let directory = tempfile::tempdir()?;
         let builder = Runtime::builder().store(server.url()).code_cache(CodeCache::Directory(directory.path().to_owned()));
         let runtime = builder.compile_limits(CompileLimits::default().share_interpreters(share_interpreters)).build().await?;
-        runtime.caches().cache("pages").open()?.set("home", PAGE, None).await?;
+        runtime.caches().cache(CACHE).open()?.set(KEY, TEXT, None).await?;
         Ok(Self { runtime, _code_cache: directory })
     }
 
@@ -129,7 +127,7 @@ impl Host {
 async fn request(handler: &HttpGuest, path: &str) -> Result<()> {
     let response = handler.handle(hyper::Request::get(format!("http://localhost{path}")).body(Empty::<Bytes>::new())?).await;
     let body = response.into_body().collect().await.map_err(|why| anyhow::anyhow!("{why}"))?.to_bytes();
-    ensure!(body == PAGE, "the handler responded with {body:?}");
+    ensure!(body == TEXT, "the handler responded with {body:?}");
     Ok(())
 }
 

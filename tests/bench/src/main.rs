@@ -99,8 +99,12 @@ struct Args {
 #[derive(Debug, clap::Subcommand)]
 #[command(hide = true)]
 enum Part {
-    #[command(flatten)]
-    Lock(lock::Part),
+    /// Acquires and releases a lock on command.
+    #[command(hide = true)]
+    Worker(lock::worker::Options),
+    /// Writes as fast as possible.
+    #[command(hide = true)]
+    Writers(lock::writers::Options),
     /// Reads an entry, and computes it when necessary.
     #[command(hide = true)]
     Reader(herd::reader::Options),
@@ -178,7 +182,8 @@ fn main() -> anyhow::Result<ExitCode> {
 
 fn run(args: Args) -> anyhow::Result<()> {
     match args.part {
-        Some(Part::Lock(part)) => single_threaded()?.block_on(lock::run_part(part)),
+        Some(Part::Worker(options)) => single_threaded()?.block_on(lock::worker::run(options)),
+        Some(Part::Writers(options)) => single_threaded()?.block_on(lock::writers::run(options)),
         Some(Part::Relay { url }) => route::relay(&url),
         Some(Part::Incrementer { url }) => runtime::Runtime::new()?.block_on(cache::update::increment_on_command(&url)),
         Some(Part::DistantCounter { url }) => runtime::Runtime::new()?.block_on(cache::distant::count_on_command(&url)),

@@ -30,11 +30,11 @@ pub(crate) fn join_server(url: &str) -> anyhow::Result<()> {
     affinity::join(server_info(url, "process_id")?.parse()?)
 }
 
-/// Returns the time that `tasks` tasks need for `calls` calls each. A call gets the number of its task, and its own.
+/// Returns the time that `tasks` tasks need for `calls` calls each. A call gets the number of its task.
 pub(crate) async fn by_tasks<F>(
     tasks: usize,
     calls: usize,
-    call: impl Fn(usize, usize) -> F + Clone + Send + 'static,
+    call: impl Fn(usize) -> F + Clone + Send + 'static,
 ) -> anyhow::Result<Duration>
 where
     F: Future<Output = anyhow::Result<()>> + Send,
@@ -44,8 +44,8 @@ where
     for task in 0..tasks {
         let call = call.clone();
         running.spawn(async move {
-            for number in 0..calls {
-                call(task, number).await?;
+            for _ in 0..calls {
+                call(task).await?;
             }
             anyhow::Ok(())
         });

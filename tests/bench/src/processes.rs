@@ -95,9 +95,7 @@ pub(crate) fn input() -> anyhow::Result<pipe::Receiver> {
     pipe::Receiver::from_owned_fd(std::io::stdin().as_fd().try_clone_to_owned()?).context("the standard input is not a pipe")
 }
 
-/// Returns the time of a clock that never goes back. All processes of a machine share [`ClockId::Monotonic`].
-pub(crate) fn monotonic(clock: ClockId) -> Duration {
-    let time = clock_gettime(clock);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-    Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
+/// Returns the time of the monotonic clock, which all processes of a machine share.
+pub(crate) fn monotonic() -> Duration {
+    clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
 }

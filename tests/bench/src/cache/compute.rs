@@ -154,13 +154,13 @@ async fn measure(route: &Route, case: &Case, rounds: usize) -> anyhow::Result<Fi
         }
         let (one, other) = (sides.clone(), sides.clone());
         let our_turn = async {
-            let times = turn(case.tasks, calls, move |task| one.clone().ours_shared(task)).await;
+            let times = turn(case.tasks, calls, move |task| one.clone().ours(task)).await;
             // What goes on in the background is a part of our cost, and must not slow the reference.
             caches.wait_idle().await;
             times
         };
         ours.extend(meters[0].count(our_turn).await?);
-        theirs.extend(meters[1].count(turn(case.tasks, calls, move |_| other.clone().raw_shared())).await?);
+        theirs.extend(meters[1].count(turn(case.tasks, calls, move |_| other.clone().raw())).await?);
     }
     let all = turns * case.tasks * calls;
     let costs = meters.map(|meter| meter.per_call(all));
@@ -185,7 +185,7 @@ where
     if tasks == 1 {
         return each(calls, async || call(0).await).await;
     }
-    Ok(vec![pinned::by_tasks(tasks, calls, move |task, _| call(task)).await? / u32::try_from(tasks * calls)?])
+    Ok(vec![pinned::by_tasks(tasks, calls, call).await? / u32::try_from(tasks * calls)?])
 }
 
 /// The subject and the reference of a case.
@@ -202,7 +202,7 @@ struct Sides {
 }
 
 impl Sides {
-    async fn ours(&self, task: usize) -> anyhow::Result<()> {
+    async fn ours(self: Arc<Self>, task: usize) -> anyhow::Result<()> {
         let (cache, compute) = (&self.handles[task], || async { self.text.clone() });
         let value = match self.call {
             Call::Hit => cache.get_or_insert_with(&self.next_keys().0, compute).await?,
@@ -213,7 +213,7 @@ impl Sides {
         Ok(())
     }
 
-    async fn raw(&self) -> anyhow::Result<()> {
+    async fn raw(self: Arc<Self>) -> anyhow::Result<()> {
         if self.call != Call::Hit {
             return self.raw_miss(Call::Miss).await;
         }
@@ -229,14 +229,6 @@ impl Sides {
         let text = Bytes::from(self.text.clone());
         let stored = if call == Call::Miss { text } else { ZlibStage.compress_always(text).await? };
         Ok(raw.set(&key, &stored[..]).await?)
-    }
-
-    async fn ours_shared(self: Arc<Self>, task: usize) -> anyhow::Result<()> {
-        self.ours(task).await
-    }
-
-    async fn raw_shared(self: Arc<Self>) -> anyhow::Result<()> {
-        self.raw().await
     }
 
     fn next_keys(&self) -> &(String, String) {

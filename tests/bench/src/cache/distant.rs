@@ -93,9 +93,7 @@ async fn of_processes(case: &'static str, processes: usize, tasks: usize, rounds
     let commands = (0..processes).map(|_| this_program(&["distant-counter", &server.url])).collect::<Result<Vec<_>>>()?;
     let mut workers = Workers::start("bellwether", commands)?;
     let round = async |side| {
-        for worker in 0..processes {
-            workers.send(worker, &format!("[{side},{tasks}]\n")).await?;
-        }
+        workers.send_to_all(&format!("[{side},{tasks}]\n")).await?;
         for _ in 0..processes {
             workers.receive().await?;
         }

@@ -54,7 +54,7 @@ async fn measure(
             ensure!(values.iter().all(Option::is_some), "an entry is missing");
             Ok(())
         };
-        let times = in_turn_async(rounds, CALLS, ours, async || raw.get().await).await?;
+        let times = in_turn_async(rounds, CALLS, ours, async || raw.get(true).await).await?;
         let figure = Figure::of_times(get, times, rounds * CALLS);
         report.print(&figure.against("raw pipelines of 1,000 GETs, p50").goal("≤ 1.3 ×"))?;
     }
@@ -88,14 +88,15 @@ impl Raw {
         Ok(Self(try_join_all(connections).await?))
     }
 
-    async fn get(&self) -> anyhow::Result<()> {
+    /// Reads all entries, which all have to exist, or none.
+    async fn get(&self, exist: bool) -> anyhow::Result<()> {
         let gets = self.0.iter().map(async |(connection, keys)| {
             let mut pipeline = redis::pipe();
             for key in keys {
                 pipeline.get(key);
             }
             let values: Vec<Option<Bytes>> = pipeline.query_async(&mut connection.clone()).await?;
-            ensure!(values.iter().all(Option::is_some), "an entry is missing");
+            ensure!(values.iter().all(|value| value.is_some() == exist), "an entry is missing, or exists too early");
             Ok(())
         });
         try_join_all(gets).await.map(drop)
@@ -103,13 +104,13 @@ impl Raw {
 
     /// Finds all entries missing, and then sets them.
     pub(super) async fn fill_missing(&self, text: &str) -> anyhow::Result<()> {
-        self.find_missing().await?;
+        self.get(false).await?;
         self.for_each_key(|pipeline, key| pipeline.set(key, text.to_owned())).await
     }
 
     /// The same with a claim for each entry, and the shortest script that sets it only if it still has that claim.
     pub(super) async fn claim_and_fill_missing(&self, script: &redis::Script, text: &str) -> anyhow::Result<()> {
-        self.find_missing().await?;
+        self.get(false).await?;
         self.for_each_key(|pipeline, key| pipeline.cmd("SET").arg(key).arg("claim").arg("PX").arg(10_000).arg("NX")).await?;
         self.for_each_key(|pipeline, key| pipeline.cmd("EVALSHA").arg(script.get_hash()).arg(1).arg(key).arg(text.to_owned()))
             .await
@@ -124,19 +125,6 @@ impl Raw {
             script.load_async(&mut connection.clone()).await?;
         }
         Ok(script)
-    }
-
-    async fn find_missing(&self) -> anyhow::Result<()> {
-        let gets = self.0.iter().map(async |(connection, keys)| {
-            let mut pipeline = redis::pipe();
-            for key in keys {
-                pipeline.get(key);
-            }
-            let values: Vec<Option<String>> = pipeline.query_async(&mut connection.clone()).await?;
-            ensure!(values.iter().all(Option::is_none), "an entry exists");
-            Ok(())
-        });
-        try_join_all(gets).await.map(drop)
     }
 
     pub(super) async fn delete(&self) -> anyhow::Result<()> {
@@ -156,14 +144,7 @@ impl Raw {
     }
 
     async fn set(&self, value: &Bytes) -> anyhow::Result<()> {
-        let sets = self.0.iter().map(async |(connection, keys)| {
-            let mut pipeline = redis::pipe();
-            for key in keys {
-                // The hash tag puts the entry into the slot of the key.
-                pipeline.set(format!("{{{key}}}-raw"), &value[..]).ignore();
-            }
-            anyhow::Ok(pipeline.exec_async(&mut connection.clone()).await?)
-        });
-        try_join_all(sets).await.map(drop)
+        // The hash tag puts the entry into the slot of the key.
+        self.for_each_key(|pipeline, key| pipeline.set(format!("{{{key}}}-raw"), &value[..])).await
     }
 }

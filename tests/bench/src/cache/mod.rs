@@ -17,11 +17,12 @@ use crate::cached::Cached;
 use crate::counted;
 use crate::document::document;
 use crate::measure::{Figure, in_turn_async, median};
+use crate::pinned::by_tasks;
 use crate::report::Report;
 
-#[cfg(feature = "components")]
 #[path = "../../../shared/cbor_calls.rs"]
 mod cbor_calls;
+#[cfg(feature = "components")]
 pub(crate) mod components;
 mod compute;
 mod compute_many;
@@ -166,22 +167,15 @@ where
     F: Future<Output = anyhow::Result<()>> + Send + 'static,
     G: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
+    let (subject, reference) = (move |_: usize| subject(), move |_: usize| reference());
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        ours.push(by_tasks(subject.clone()).await?);
-        theirs.push(by_tasks(reference.clone()).await?);
+        ours.push(by_tasks(TASKS, CALLS, subject.clone()).await?);
+        theirs.push(by_tasks(TASKS, CALLS, reference.clone()).await?);
     }
     #[allow(clippy::cast_precision_loss, reason = "a count of calls")]
     let rate = |times: &mut Vec<Duration>| (TASKS * CALLS) as f64 / median(times).as_secs_f64();
     Ok(Figure::new(case, "op/s", (rate(&mut ours), rate(&mut theirs)), rounds * TASKS * CALLS))
-}
-
-/// Returns the time that [`TASKS`] tasks need for [`CALLS`] calls each.
-async fn by_tasks<F>(call: impl Fn() -> F + Clone + Send + Sync + 'static) -> anyhow::Result<Duration>
-where
-    F: Future<Output = anyhow::Result<()>> + Send + 'static,
-{
-    crate::pinned::by_tasks(TASKS, CALLS, move |_, _| call()).await
 }
 
 /// Returns a document of about 1 KiB as a CBOR text string.

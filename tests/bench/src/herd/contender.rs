@@ -6,7 +6,6 @@ use std::time::Duration;
 use bellwether::cache::{Cache, Caches, ComputeError, Herd};
 use bellwether::store::StoreBuilder;
 use clap::ValueEnum;
-use rustix::time::ClockId;
 use tokio::time::sleep;
 
 #[cfg(feature = "peers")]
@@ -81,9 +80,9 @@ impl CacheClient {
     pub(super) async fn read(&self) -> anyhow::Result<Option<Computed>> {
         let mut computed = None;
         let mut compute = async || {
-            let began = monotonic(ClockId::Monotonic);
+            let began = monotonic();
             sleep(COMPUTES).await;
-            computed = Some((began, monotonic(ClockId::Monotonic)));
+            computed = Some((began, monotonic()));
             value()
         };
         match self {

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use rustix::time::ClockId;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -78,9 +77,9 @@ async fn read(
             _ = stopped.wait_for(|stopped| *stopped) => return Ok(reads),
             _ = ticks.tick() => {}
         }
-        let asked = monotonic(ClockId::Monotonic);
+        let asked = monotonic();
         let computed = client.read().await?;
-        let stored = monotonic(ClockId::Monotonic);
+        let stored = monotonic();
         reads.push((asked, stored.saturating_sub(asked)));
         if let Some((began, ended)) = computed {
             let [asked, began, ended, stored] = [asked, began, ended, stored].map(|at| at.as_nanos());

@@ -1,7 +1,6 @@
 //! `http-*`: requests that guests answer.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use bellwether::Runtime;
 use clap::Args;
@@ -157,13 +156,11 @@ impl Bench<'_> {
 
     async fn bare_host(&self, component: &Path) -> anyhow::Result<Server> {
         let mut command = this_program(&["bare-host", "--store", self.url])?;
-        command.arg(component).stdout(Stdio::null());
+        command.arg(component);
         Server::start(command).await
     }
 
     async fn native(&self) -> anyhow::Result<Server> {
-        let mut command = this_program(&["native-http", "--store", self.url])?;
-        command.stdout(Stdio::null());
-        Server::start(command).await
+        Server::start(this_program(&["native-http", "--store", self.url])?).await
     }
 }

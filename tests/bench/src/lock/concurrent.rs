@@ -102,7 +102,7 @@ impl Rounds {
     {
         let used = || self.servers.iter().map(|url| pinned::server_time(url)).sum::<anyhow::Result<Duration>>();
         let (state, before) = (state.clone(), used()?);
-        self.times.push(pinned::by_tasks(TASKS, CALLS, move |task, _| cycle(state.clone(), task)).await?);
+        self.times.push(pinned::by_tasks(TASKS, CALLS, move |task| cycle(state.clone(), task)).await?);
         self.server_times.push(used()?.saturating_sub(before));
         Ok(())
     }

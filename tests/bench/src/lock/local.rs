@@ -36,7 +36,8 @@ pub(super) async fn run(server: &Server, rounds: usize, report: &mut Report) -> 
             many.push(rate);
             one.push(self::cycles(&locks, 1).await?.1);
         }
-        let figure = Figure::new(case, "cycles/s", (median_rate(&mut many), median_rate(&mut one)), counted);
+        let medians = [many, one].map(|mut rates: Vec<f64>| *rates.select_nth_unstable_by(rounds / 2, f64::total_cmp).1);
+        let figure = Figure::new(case, "cycles/s", medians.into(), counted);
         report.print(&figure.against("one task, uncontended").goal("≥ 0.5 ×"))?;
     }
     Ok(())
@@ -66,14 +67,8 @@ async fn cycles(locks: &Locks, tasks: usize) -> anyhow::Result<(usize, f64)> {
 
 async fn cycle(lock: LockHandle, done: Arc<AtomicUsize>, over: Arc<AtomicBool>) -> anyhow::Result<()> {
     while !over.load(Ordering::Relaxed) {
-        let guard = lock.acquire().await?;
-        guard.release().await?;
+        super::cycle(&lock).await?;
         done.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())
-}
-
-fn median_rate(rates: &mut [f64]) -> f64 {
-    rates.sort_unstable_by(f64::total_cmp);
-    rates.get(rates.len() / 2).copied().unwrap_or_default()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 
 use super::contender::Contender;
 use super::peers;
@@ -12,14 +12,6 @@ use crate::processes::{Workers, this_program};
 pub(super) struct LockWorkers {
     workers: Workers,
     contender: Contender,
-}
-
-/// A message of a worker. Times are of the monotonic clock.
-enum Message {
-    Ready,
-    Acquired(Duration),
-    Released(Duration),
-    Cycles(Vec<Duration>),
 }
 
 impl LockWorkers {
@@ -36,7 +28,7 @@ impl LockWorkers {
         let commands = (0..size).map(|_| command()).collect::<Result<Vec<_>, _>>()?;
         let mut lock_workers = Self { workers: Workers::start(contender.name(), commands)?, contender };
         for _ in 0..size {
-            ensure!(matches!(lock_workers.next().await?.1, Message::Ready), "a worker was not ready");
+            lock_workers.receive("ready").await?;
         }
         Ok(lock_workers)
     }
@@ -53,41 +45,30 @@ impl LockWorkers {
 
     /// Waits until a worker has acquired the lock. Returns its number and the time.
     pub(super) async fn acquired(&mut self) -> anyhow::Result<(usize, Duration)> {
-        match self.next().await? {
-            (worker, Message::Acquired(at)) => Ok((worker, at)),
-            _ => bail!("a worker of {} sent an unexpected message", self.contender.name()),
-        }
+        self.receive_time("acquired").await
     }
 
-    /// Waits until a worker reports the start of its last release.
+    /// Waits until a worker reports the start of its last release. An acquire before that means two holders at once.
     pub(super) async fn released(&mut self) -> anyhow::Result<Duration> {
-        match self.next().await?.1 {
-            Message::Released(at) => Ok(at),
-            Message::Acquired(_) => bail!("two workers of {} hold the lock at once", self.contender.name()),
-            Message::Ready | Message::Cycles(_) => bail!("a worker of {} sent an unexpected message", self.contender.name()),
-        }
+        Ok(self.receive_time("released").await?.1)
     }
 
     /// Waits until a worker reports the times of its cycles.
     pub(super) async fn cycles(&mut self) -> anyhow::Result<Vec<Duration>> {
-        match self.next().await?.1 {
-            Message::Cycles(times) => Ok(times),
-            _ => bail!("a worker of {} sent an unexpected message", self.contender.name()),
-        }
+        Ok(self.receive("cycles").await?.1)
     }
 
-    async fn next(&mut self) -> anyhow::Result<(usize, Message)> {
+    async fn receive_time(&mut self, expected: &str) -> anyhow::Result<(usize, Duration)> {
+        let (worker, times) = self.receive(expected).await?;
+        Ok((worker, *times.first().context("the message has no time")?))
+    }
+
+    /// The next message has to begin with the word `expected`. Returns its worker and its times.
+    async fn receive(&mut self, expected: &str) -> anyhow::Result<(usize, Vec<Duration>)> {
         let (worker, line) = self.workers.receive().await?;
         let mut words = line.split(' ');
-        let what = words.next().unwrap_or_default();
-        let mut times = words.map(|word| anyhow::Ok(Duration::from_nanos(word.parse()?)));
-        let message = match what {
-            "ready" => Message::Ready,
-            "cycles" => Message::Cycles(times.collect::<Result<_, _>>()?),
-            "acquired" => Message::Acquired(times.next().context("the message has no time")??),
-            "released" => Message::Released(times.next().context("the message has no time")??),
-            _ => bail!("a worker of {} sent the unknown message {line:?}", self.contender.name()),
-        };
-        Ok((worker, message))
+        ensure!(words.next() == Some(expected), "a worker of {} sent {line:?} instead of {expected:?}", self.contender.name());
+        let times = words.map(|word| word.parse().map(Duration::from_nanos)).collect::<Result<Vec<_>, _>>()?;
+        Ok((worker, times))
     }
 }

@@ -22,19 +22,8 @@ mod quorum;
 mod raw;
 mod renewal;
 mod uncontended;
-mod worker;
-mod writers;
-
-/// A part of a measurement of locks that runs in a separate process.
-#[derive(Debug, clap::Subcommand)]
-pub(crate) enum Part {
-    /// Acquires and releases a lock on command.
-    #[command(hide = true)]
-    Worker(worker::Options),
-    /// Writes as fast as possible.
-    #[command(hide = true)]
-    Writers(writers::Options),
-}
+pub(crate) mod worker;
+pub(crate) mod writers;
 
 /// The lease of every measured lock. It is the default of ours.
 const LEASE: Duration = Duration::from_secs(30);
@@ -59,14 +48,6 @@ pub(crate) async fn run(server: &Server, rounds: usize, report: &mut Report) -> 
     local::run(server, rounds, report).await?;
     renewal::run(server, report).await?;
     commands::run(server, report).await
-}
-
-/// Runs a part until its input ends.
-pub(crate) async fn run_part(part: Part) -> anyhow::Result<()> {
-    match part {
-        Part::Worker(options) => worker::run(options).await,
-        Part::Writers(options) => writers::run(options).await,
-    }
 }
 
 /// Opens locks with their own connections.

@@ -2,19 +2,16 @@
 //! `lock-quorum-raw`: those, compared with raw commands to the primary alone. Each is measured on an idle cluster, and on one with
 //! writers that load all primaries. `lock-quorum-scripts`: a raw client with our scripts.
 
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use bellwether::lock::{Kind, LockHandle, LockOptions};
 use bellwether_tests::{Cluster, Server};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::Child;
 
 use super::TURN;
 use super::raw::{self, RawLocks};
 use crate::measure::{Figure, each, median, micros};
-use crate::processes::this_program;
+use crate::processes::{Workers, this_program};
 use crate::report::Report;
 
 /// The number of attempts, on the idle and on the loaded cluster.
@@ -111,16 +108,14 @@ impl Tried {
 }
 
 /// Starts writers for each primary. They end when this is dropped.
-async fn writers(cluster: &Cluster) -> anyhow::Result<Child> {
+async fn writers(cluster: &Cluster) -> anyhow::Result<Workers> {
     let mut command = this_program(&["writers", "--tasks", WRITERS])?;
-    let primaries = cluster.primaries()?;
-    for primary in primaries {
+    for primary in cluster.primaries()? {
         let mut keys = (0..10_000).map(|n| format!("load-{n}"));
         let key = keys.find(|key| cluster.primary_of(key).is_ok_and(|of_key| of_key.port() == primary.port()));
         command.arg(format!("{}={}", primary.url(), key.context("no key is on one of the primaries")?));
     }
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let mut lines = BufReader::new(child.stdout.take().context("the writers have no output")?).lines();
-    ensure!(lines.next_line().await?.as_deref() == Some("ready"), "the writers are not ready");
-    Ok(child)
+    let mut writers = Workers::start("the load", [command])?;
+    ensure!(writers.receive().await?.1 == "ready", "the writers are not ready");
+    Ok(writers)
 }

@@ -6,11 +6,10 @@ use anyhow::{Context as _, ensure};
 use bellwether::lock::Guard;
 use bellwether_tests::Server;
 use futures_util::future::try_join_all;
-use rustix::time::ClockId;
 use tokio::time::sleep;
 
+use crate::cost::process_time;
 use crate::measure::Figure;
-use crate::processes::monotonic;
 use crate::report::Report;
 
 const CASE: &str = "lock-renewal";
@@ -37,9 +36,9 @@ pub(super) async fn run(server: &Server, report: &mut Report) -> anyhow::Result<
         guards.extend(try_join_all(acquired).await?);
     }
     sleep(SETTLE).await;
-    let (used, began) = (monotonic(ClockId::ProcessCPUTime), Instant::now());
+    let (used, began) = (process_time()?, Instant::now());
     sleep(COUNTED).await;
-    let (used, took) = (monotonic(ClockId::ProcessCPUTime).saturating_sub(used), began.elapsed());
+    let (used, took) = (process_time()?.saturating_sub(used), began.elapsed());
 
     for guard in guards.iter().step_by(GUARDS / 100) {
         let left = guard.remaining().await?.context("a lock has lost its lease")?;

@@ -99,11 +99,5 @@ async fn python(url: &str, report: &mut Report) -> Option<LockWorkers> {
     if !report.wants(REDIS_PY) {
         return None;
     }
-    match LockWorkers::start(Contender::RedisPy, 1, url, "bench-redis-py").await {
-        Ok(lock_workers) => Some(lock_workers),
-        Err(why) => {
-            report.skip(REDIS_PY, &why);
-            None
-        }
-    }
+    LockWorkers::start(Contender::RedisPy, 1, url, "bench-redis-py").await.inspect_err(|why| report.skip(REDIS_PY, why)).ok()
 }

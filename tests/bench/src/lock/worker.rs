@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use rustix::time::ClockId;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use super::contender::{Contender, LockClient};
@@ -27,7 +26,7 @@ pub(crate) struct Options {
 ///
 /// Times are nanoseconds of the monotonic clock, which all processes of a machine share. The worker in Python has the same
 /// commands.
-pub(super) async fn run(options: Options) -> anyhow::Result<()> {
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let mut client = LockClient::open(options.contender, &options.url, &options.name).await?;
     let mut commands = BufReader::new(input()?).lines();
     println!("ready");
@@ -36,10 +35,10 @@ pub(super) async fn run(options: Options) -> anyhow::Result<()> {
         match command.as_str() {
             "acquire" => {
                 client.acquire().await?;
-                println!("acquired {}", monotonic(ClockId::Monotonic).as_nanos());
+                println!("acquired {}", monotonic().as_nanos());
             }
             "release" => {
-                released = monotonic(ClockId::Monotonic);
+                released = monotonic();
                 client.release().await?;
             }
             "report" => println!("released {}", released.as_nanos()),

@@ -18,7 +18,7 @@ pub(crate) struct Options {
 }
 
 /// Writes continuously until the input ends.
-pub(super) async fn run(options: Options) -> anyhow::Result<()> {
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let mut writers = JoinSet::new();
     for (url, key) in options.targets.iter().cycle().take(options.tasks) {
         let mut connection = redis::Client::open(url.as_str())?.get_multiplexed_async_connection().await?;

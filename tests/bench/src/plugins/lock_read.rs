@@ -111,7 +111,7 @@ impl Case {
     {
         let totals = (0..self.callers).map(|caller| Ok(cart::total(&cart_of(caller)?))).collect::<Result<Arc<[_]>>>()?;
         let subject = Arc::clone(subject);
-        let checked = move |caller, _| {
+        let checked = move |caller: usize| {
             let (total, expected) = (call(Arc::clone(&subject), customer(caller)), totals[caller]);
             async move {
                 let total = total.await?;

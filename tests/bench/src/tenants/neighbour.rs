@@ -5,12 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use bellwether::runtime::{Capture, Guest, GuestError, GuestRun, Output, Runtime, Tenant, TenantQuotas};
-use rustix::time::ClockId;
 use tokio::time::{sleep, timeout};
 
 use super::{PATIENCE, policy, printed};
+use crate::cost::process_time;
 use crate::measure::{Figure, micros, percentile};
-use crate::processes::monotonic;
 use crate::report::Report;
 
 /// The number of hits in a round, and the pause between two of them in milliseconds.
@@ -73,13 +72,13 @@ impl Beside {
         // A new tenant first spends the idle time that it may save up.
         sleep(Duration::from_millis(300)).await;
 
-        let (began, before, process_before) = (Instant::now(), noisy.usage(), monotonic(ClockId::ProcessCPUTime));
+        let (began, before, process_before) = (Instant::now(), noisy.usage(), process_time()?);
         self.hits.extend(hits(quiet).await?);
         let usage = noisy.usage();
         self.elapsed += began.elapsed();
         self.noisy_time += usage.processor_time.saturating_sub(before.processor_time);
         self.noisy_requests += usage.requests - before.requests;
-        self.process_time += monotonic(ClockId::ProcessCPUTime).saturating_sub(process_before);
+        self.process_time += process_time()?.saturating_sub(process_before);
 
         noisy.remove().await;
         let end = running.await?;
