@@ -39,14 +39,13 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         PLUGINS.iter().filter(|(it, _)| options.languages.is_empty() || options.languages.iter().any(|name| name == it.name));
     languages::with_new_projects(steps, |program| {
         all(chosen.map(|(language, source)| {
-            let tried = language.step(steps, &format!("the connector in {}", language.name), || {
+            language.step(steps, &format!("the connector in {}", language.name), || {
                 let plugin = build(steps, program, language, source)?;
                 let ended =
                     fleet.command(steps).env("CONNECTOR", plugin).args(["--ignored", "--nocapture", "--quiet"]).status()?;
                 ensure!(ended.success(), "the fleet has failed with the plugin in {}", language.name);
                 Ok(())
-            });
-            tried.map(drop)
+            })
         }))
     })
 }

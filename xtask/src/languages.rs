@@ -84,7 +84,7 @@ fn check_one(steps: &Steps, check: Check, program: &Path, options: &Options) -> 
         Check::Python => all([
             first(&PYTHON),
             sdks::python_in_memory(steps),
-            PYTHON.step(steps, "the stage in Python", || stages::check_python(steps)).map(drop),
+            PYTHON.step(steps, "the stage in Python", || stages::check_python(steps)),
         ]),
         Check::PythonComponents => all([further(&PYTHON), mistakes(&PYTHON), sdks::python_on_host(steps)]),
         Check::Typescript => all([first(&TYPESCRIPT), sdks::typescript_in_memory(steps)]),

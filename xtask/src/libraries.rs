@@ -22,7 +22,7 @@ pub(crate) fn requests(steps: &Steps, program: &Path, language: &Language) -> Re
     if !PYTHON.has_tools(steps, &title) {
         return Ok(());
     }
-    let checked = language.step(steps, &title, || {
+    language.step(steps, &title, || {
         let _project = shell.push_env("PLUGIN", language.create_for(steps, program, "plugin", "requests")?);
         let _language = shell.push_env("PLUGIN_LANGUAGE", language.name);
         let own = (language.name == PYTHON.name).then_some("tests/requests/python/test_calls.py");
@@ -31,25 +31,22 @@ pub(crate) fn requests(steps: &Steps, program: &Path, language: &Language) -> Re
             &install_pytest(steps, language)?,
             &["tests/requests/test_requests.py"].into_iter().chain(own).collect::<Vec<_>>(),
         )
-    });
-    checked.map(drop)
+    })
 }
 
 pub(crate) fn python_packages(steps: &Steps, program: &Path) -> Result<()> {
-    let checked = PYTHON.step(steps, "common packages for Python", || {
+    PYTHON.step(steps, "common packages for Python", || {
         // The packages must not reach the environment that the other projects share.
         let (shell, project) = (steps.shell(), PYTHON.project(steps, "packages"));
         cmd!(shell, "{program} new http {project} --language python").quiet().ignore_stdout().run()?;
         let _project = shell.push_env("PROJECT", project);
         pytest(steps, &install_pytest(steps, &PYTHON)?, &["tests/packages/python/test_packages.py"])
-    });
-    checked.map(drop)
+    })
 }
 
 pub(crate) fn typescript_packages(steps: &Steps, program: &Path) -> Result<()> {
-    let checked = TYPESCRIPT.step(steps, "common packages for TypeScript", || {
+    TYPESCRIPT.step(steps, "common packages for TypeScript", || {
         let project = TYPESCRIPT.create_for(steps, program, "http", "packages")?;
         Ok(cmd!(steps.shell(), "sh tests/packages/typescript/check.sh {project}").run()?)
-    });
-    checked.map(drop)
+    })
 }

@@ -45,20 +45,19 @@ pub(crate) fn mistakes(steps: &Steps, program: &Path, language: &Language) -> Re
     if !PYTHON.has_tools(steps, &title) {
         return Ok(());
     }
-    let checked = language.step(steps, &title, || {
+    language.step(steps, &title, || {
         let venv = install_pytest(steps, language)?;
         let _project = shell.push_env("PLUGIN", language.create(steps, program, "plugin")?);
         let _language = shell.push_env("PLUGIN_LANGUAGE", name);
         let table = (name != templates::C.name).then_some("tests/languages/test_mistakes.py");
         let own = (name == RUST.name).then_some("tests/languages/test_rust_plugin.py");
         pytest(steps, &venv, &table.into_iter().chain(["tests/languages/test_templates.py"]).chain(own).collect::<Vec<_>>())
-    });
-    checked.map(drop)
+    })
 }
 
 /// Lints the SDK for Python, checks its types, and runs the tests that need no component.
 pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
-    let checked = PYTHON.step(steps, "the SDK for Python in memory", || {
+    PYTHON.step(steps, "the SDK for Python in memory", || {
         let (shell, venv) = (steps.shell(), install_python(steps)?);
         let _there = shell.push_dir(PYTHON_SDK);
         let sources = [
@@ -75,18 +74,16 @@ pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
         cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
         cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
         pytest(steps, &venv, &["--ignore", PYTHON_HOST_TESTS])
-    });
-    checked.map(drop)
+    })
 }
 
 /// Runs the other tests of the SDK for Python.
 pub(crate) fn python_on_host(steps: &Steps) -> Result<()> {
-    let checked = PYTHON.step(steps, "the SDK for Python on Redis", || {
+    PYTHON.step(steps, "the SDK for Python on Redis", || {
         let venv = install_python(steps)?;
         let _there = steps.shell().push_dir(PYTHON_SDK);
         pytest(steps, &venv, &[PYTHON_HOST_TESTS])
-    });
-    checked.map(drop)
+    })
 }
 
 /// Lints all TypeScript, checks the SDK's types, and runs the tests that need no component.
@@ -100,7 +97,7 @@ pub(crate) fn typescript_on_host(steps: &Steps) -> Result<()> {
 }
 
 fn typescript_step(steps: &Steps, title: &str, commands: &str) -> Result<()> {
-    TYPESCRIPT.step(steps, title, || templates::sh(steps, &format!("{INSTALL_TYPESCRIPT}\n{commands}"))).map(drop)
+    TYPESCRIPT.step(steps, title, || templates::sh(steps, &format!("{INSTALL_TYPESCRIPT}\n{commands}")))
 }
 
 /// Installs the SDK and the tools of its tests, and returns their virtual environment.

@@ -45,7 +45,7 @@ pub(crate) fn check(steps: &Steps) -> Result<()> {
     let _components = shell.push_env(variable, built);
     let _priority = shell.push_env(test_programs::USUAL_PRIORITY, "1");
     languages::with_new_projects(steps, |program| {
-        let clients = TYPESCRIPT.step(steps, "generated clients on a cluster", || clients(steps, &venv)).map(drop);
+        let clients = TYPESCRIPT.step(steps, "generated clients on a cluster", || clients(steps, &venv));
         let document = steps.step("generated requests and values", || test(steps, &venv, "test_document.py"));
         let templates = all([RUST, PYTHON, TYPESCRIPT].iter().map(|language| template(steps, program, &venv, language)));
         all([clients, document, templates])
@@ -62,13 +62,12 @@ fn clients(steps: &Steps, venv: &Path) -> Result<()> {
 }
 
 fn template(steps: &Steps, program: &Path, venv: &Path, language: &Language) -> Result<()> {
-    let served = language.step(steps, &format!("serving a new plugin in {}", language.name), || {
+    language.step(steps, &format!("serving a new plugin in {}", language.name), || {
         language.build_and_check(steps, program, "plugin")?;
         let _plugin = steps.shell().push_env("PLUGIN", language.component(steps, "plugin"));
         let _language = steps.shell().push_env("PLUGIN_LANGUAGE", language.name);
         test(steps, venv, "test_template.py")
-    });
-    served.map(drop)
+    })
 }
 
 fn test(steps: &Steps, venv: &Path, file: &str) -> Result<()> {

@@ -140,9 +140,9 @@ impl Language {
         false
     }
 
-    /// Runs a step that needs its tools. False if that is skipped.
-    pub(crate) fn step(&self, steps: &Steps, title: &str, step: impl FnOnce() -> Result<()>) -> Result<bool> {
-        if self.has_tools(steps, title) { steps.step(title, step).map(|()| true) } else { Ok(false) }
+    /// Runs a step that needs its tools, or skips it.
+    pub(crate) fn step(&self, steps: &Steps, title: &str, step: impl FnOnce() -> Result<()>) -> Result<()> {
+        if self.has_tools(steps, title) { steps.step(title, step) } else { Ok(()) }
     }
 
     /// Creates a project and installs its packages, unless an earlier step of this run has done so. Returns its folder.
@@ -201,7 +201,7 @@ impl Language {
     /// Tests a new project of each kind, and builds the handler.
     pub(crate) fn check_first(&self, steps: &Steps, program: &Path) -> Result<()> {
         let shell = steps.shell();
-        let checked = self.step(steps, &format!("new projects and a handler in {}", self.name), || {
+        self.step(steps, &format!("new projects and a handler in {}", self.name), || {
             for kind in KINDS {
                 let _there = shell.push_dir(self.create(steps, program, kind)?);
                 sh(steps, self.test)?;
@@ -213,21 +213,19 @@ impl Language {
                 shell.write_file(file, source)?;
                 sh(steps, check)
             })
-        });
-        checked.map(drop)
+        })
     }
 
     /// Builds components of these kinds, and a plugin for a platform's own world.
     pub(crate) fn check_further(&self, steps: &Steps, program: &Path, kinds: &[&str]) -> Result<()> {
-        let checked = self.step(steps, &format!("further components in {}", self.name), || {
+        self.step(steps, &format!("further components in {}", self.name), || {
             kinds.iter().try_for_each(|kind| self.build_and_check(steps, program, kind))?;
             if self.name == C.name {
                 return Ok(());
             }
             self.try_own_world(steps, program, "shop", &STUB_RESULTS)?;
             self.try_own_world(steps, program, "resources", &RESOURCE_RESULTS)
-        });
-        checked.map(drop)
+        })
     }
 
     /// Creates a plugin for a world in `tests/languages`, gets results from its stubs with `dev` alone, and runs its test.
@@ -266,8 +264,11 @@ impl Language {
             replaced.map_or(Ok(()), |(file, source)| shell.write_file(file, source))?;
             sh(steps, &format!("{install}\n{build}"))
         };
-        let is_built = component.exists() && replaced.is_none_or(has_source);
-        Ok((is_built || self.step(steps, &format!("building {project}"), create)?).then_some(component))
+        if component.exists() && replaced.is_none_or(has_source) {
+            return Ok(Some(component));
+        }
+        let title = format!("building {project}");
+        self.has_tools(steps, &title).then(|| steps.step(&title, create).map(|()| component)).transpose()
     }
 }
 

@@ -89,10 +89,6 @@ fn run(options: &Options, runtime: &tokio::runtime::Handle) -> Result<()> {
     let seed = options.seed.unwrap_or_else(|| fastrand::u64(..1_000_000));
     let topologies = all_if_empty(&options.topology);
     let kinds = all_if_empty(&options.kind);
-    let (kinds, missing): (Vec<_>, Vec<_>) = kinds.into_iter().partition(|kind| kind.is_built());
-    for kind in missing {
-        println!("left out: this build has no {} locks", kind.name());
-    }
     if bellwether_tests::clock::faketime().is_none() {
         println!("left out: clock steps, because libfaketime is not installed");
     }

@@ -1,11 +1,8 @@
 //! The kinds of locks under test, and what each of them promises on which topology.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::error::{Error, Invalid};
-use bellwether::lock::{self, LockOptions, Locks};
-use bellwether::store::memory::MemoryStore;
+use bellwether::lock::{self, LockOptions};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
@@ -131,13 +128,6 @@ impl LockKind {
     /// The options of its locks in the calm phase. The lease outlasts the stalls of a busy machine, and polls are rare.
     pub(crate) fn calm_options(self) -> LockOptions {
         self.options(LONG_LEASE_TAG, true)
-    }
-
-    /// Whether this build supports the kind.
-    pub(crate) fn is_built(self) -> bool {
-        let checked = Locks::new(Arc::new(MemoryStore::new())).lock("probe").options(self.options("probe", true)).check();
-        // Any other error only says that the memory store does not support it.
-        !matches!(checked, Err(Error::Invalid(Invalid::NotYet { .. })))
     }
 
     /// Whether the kind works on a topology.

@@ -108,7 +108,7 @@ fn rust_project(steps: &Steps) -> Result<()> {
 /// `build` makes the wheel from the source archive, so both are tried. No component is built here: pip installs the copy in
 /// `vendor` as a wheel too, and the templates build with that.
 fn python_project(steps: &Steps) -> Result<()> {
-    let built = PYTHON.step(steps, "a new guest with the packed SDK for Python", || {
+    PYTHON.step(steps, "a new guest with the packed SDK for Python", || {
         let (shell, project, packed) = (steps.shell(), new_guest(steps, &PYTHON)?, steps.target().join("package"));
         let (venv, wheel) = (project.join(".venv"), packed.join(format!("bellwether_guest-{VERSION}-py3-none-any.whl")));
         let install = ["install", "--quiet", "--disable-pip-version-check"];
@@ -122,13 +122,12 @@ fn python_project(steps: &Steps) -> Result<()> {
         let _there = shell.push_dir(project);
         cmd!(shell, "{venv}/bin/pip {install...} --requirement requirements.txt").run()?;
         templates::sh(steps, ".venv/bin/pytest")
-    });
-    built.map(drop)
+    })
 }
 
 /// npm only links the copy in `vendor`. Within `node_modules`, Node.js and bundlers treat files differently.
 fn typescript_project(steps: &Steps) -> Result<()> {
-    let built = TYPESCRIPT.step(steps, "a new guest with the packed SDK for TypeScript", || {
+    TYPESCRIPT.step(steps, "a new guest with the packed SDK for TypeScript", || {
         let (shell, project, packed) = (steps.shell(), new_guest(steps, &TYPESCRIPT)?, steps.target().join("package"));
         let archive = packed.join(format!("bellwether-guest-{VERSION}.tgz"));
         shell.remove_path(&archive)?;
@@ -139,8 +138,7 @@ fn typescript_project(steps: &Steps) -> Result<()> {
         let source = format!("dependencies.bellwether-guest=file:{}", archive.display());
         cmd!(shell, "npm pkg set {source}").run()?;
         templates::sh(steps, &format!("npm install --prefer-offline --no-audit --no-fund\nnpm test\n{}", TYPESCRIPT.build))
-    });
-    built.map(drop)
+    })
 }
 
 /// Makes `place` a link to `target`, whatever was there.

@@ -1,11 +1,8 @@
 //! One interface to all kinds of locks.
 
-use std::time::Duration;
-
 use bellwether::Error;
-use bellwether::error::LossReason;
-use bellwether::lock::{Guard, LockHandle, LockOptions, Locks, MultiGuard, MultiLock, Wait};
-use futures_util::FutureExt;
+use bellwether::lock::contract::AnyGuard;
+use bellwether::lock::{LockHandle, LockOptions, Locks, MultiLock, Wait};
 
 use crate::history::LockMode;
 use crate::lock_kind::{LockKind, PERMITS};
@@ -22,15 +19,6 @@ pub(crate) enum AnyLock {
     Semaphore(LockHandle),
     /// Several names, held together.
     Several(LockHandle<MultiLock>),
-}
-
-/// The guard of an acquired lock.
-#[derive(Debug)]
-pub(crate) enum AnyGuard {
-    /// For one name.
-    One(Guard),
-    /// For several names.
-    All(MultiGuard),
 }
 
 impl AnyLock {
@@ -60,18 +48,23 @@ impl AnyLock {
 
     pub(crate) async fn acquire(&self, mode: LockMode, wait: Wait) -> Result<Option<AnyGuard>, Error> {
         Ok(match self {
-            Self::Rw { reader, .. } if mode == LockMode::Read => reader.acquire_with(wait).await?.map(AnyGuard::One),
+            Self::Rw { reader, .. } if mode == LockMode::Read => reader.acquire_with(wait).await?.map(AnyGuard::OneName),
             Self::Single(lock) | Self::Semaphore(lock) | Self::Rw { writer: lock, .. } => {
-                lock.acquire_with(wait).await?.map(AnyGuard::One)
+                lock.acquire_with(wait).await?.map(AnyGuard::OneName)
             }
-            Self::Several(locks) => locks.acquire_with(wait).await?.map(AnyGuard::All),
+            Self::Several(locks) => locks.acquire_with(wait).await?.map(AnyGuard::ManyNames),
         })
+    }
+
+    /// Returns the token for [`Self::adopt`], or `None` for locks that cannot be handed over.
+    pub(crate) async fn hand_over(&self, guard: &AnyGuard) -> Result<Option<String>, Error> {
+        if matches!(self, Self::Single(_)) { guard.hand_over().await.map(Some) } else { Ok(None) }
     }
 
     /// Adopts a lock that was handed over. Returns `None` for locks that cannot be handed over.
     pub(crate) async fn adopt(&self, token: &str) -> Result<Option<AnyGuard>, Error> {
         match self {
-            Self::Single(lock) => lock.adopt(token).await.map(|guard| Some(AnyGuard::One(guard))),
+            Self::Single(lock) => lock.adopt(token).await.map(|guard| Some(AnyGuard::OneName(guard))),
             Self::Rw { .. } | Self::Semaphore(_) | Self::Several(_) => Ok(None),
         }
     }
@@ -86,58 +79,10 @@ pub(crate) async fn is_held(kind: LockKind, locks: &Locks, name: &str) -> Result
     }
 }
 
-impl AnyGuard {
-    pub(crate) fn fence(&self) -> u64 {
-        match self {
-            Self::One(guard) => guard.fence(),
-            Self::All(guard) => guard.fence(),
-        }
-    }
-
-    /// Why the lock was lost, if the guard knows that it was.
-    pub(crate) fn loss(&self) -> Option<LossReason> {
-        match self {
-            Self::One(guard) => guard.lost().now_or_never(),
-            Self::All(guard) => guard.lost().now_or_never(),
-        }
-    }
-
-    /// Asks the store whether the lock is held.
-    pub(crate) async fn held(&self) -> Result<bool, Error> {
-        match self {
-            Self::One(guard) => guard.held().await,
-            Self::All(guard) => guard.held().await,
-        }
-    }
-
-    /// Adds to the remaining lease.
-    pub(crate) async fn extend(&self, by: Duration) -> Result<(), Error> {
-        match self {
-            Self::One(guard) => guard.extend(by).await,
-            Self::All(guard) => guard.extend(by).await,
-        }
-    }
-
-    /// Resets the remaining lease to its full length.
-    pub(crate) async fn renew(&self) -> Result<(), Error> {
-        match self {
-            Self::One(guard) => guard.renew().await,
-            Self::All(guard) => guard.renew().await,
-        }
-    }
-
-    pub(crate) async fn release(&self) -> Result<(), Error> {
-        match self {
-            Self::One(guard) => guard.release().await,
-            Self::All(guard) => guard.release().await,
-        }
-    }
-
-    /// Returns the token for [`AnyLock::adopt`], or `None` for locks that cannot be handed over.
-    pub(crate) async fn hand_over(&self, lock: &AnyLock) -> Result<Option<String>, Error> {
-        match (self, lock) {
-            (Self::One(guard), AnyLock::Single(_)) => guard.hand_over().await.map(Some),
-            _ => Ok(None),
-        }
+/// Asks the store whether a guard holds its lock.
+pub(crate) async fn holds(guard: &AnyGuard) -> Result<bool, Error> {
+    match guard {
+        AnyGuard::OneName(guard) => guard.held().await,
+        AnyGuard::ManyNames(guard) => guard.held().await,
     }
 }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bellwether::error::LossReason;
+use bellwether::lock::contract::AnyGuard;
+use futures_util::FutureExt as _;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use super::any_lock::AnyGuard;
 use super::event_log::AttemptLog;
 use crate::clock::now;
 use crate::history::{EventKind, LockMode};
@@ -50,7 +51,7 @@ impl RegisterClient {
             // The clock is read before the guard. If the lock is not lost later, it was held at this time, however long
             // the process was stopped in between.
             let checked_at = now();
-            match guard.loss() {
+            match guard.lost().now_or_never() {
                 _ if lost => {}
                 None => last_held = checked_at,
                 Some(why) => {

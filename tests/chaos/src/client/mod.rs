@@ -56,9 +56,6 @@ pub(crate) struct Options {
     /// Seed of all random choices.
     #[arg(long)]
     pub(crate) seed: u64,
-    /// How many tasks use each kind of lock.
-    #[arg(long, default_value_t = WORKERS)]
-    pub(crate) workers: usize,
     /// Kinds of locks to use.
     #[arg(long)]
     pub(crate) kind: Vec<LockKind>,
@@ -88,7 +85,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let caches = Caches::new(store);
     tasks.spawn(counter::run(caches.clone(), locks.clone(), fastrand::Rng::with_seed(options.seed), stop.clone()));
     tasks.spawn(reader::run(caches, process, fastrand::Rng::with_seed(!options.seed), stop.clone()));
-    for (number, kind) in options.kind.iter().flat_map(|kind| (0..options.workers).map(move |_| *kind)).enumerate() {
+    for (number, kind) in options.kind.iter().flat_map(|kind| (0..WORKERS).map(move |_| *kind)).enumerate() {
         let seed = options.seed.wrapping_mul(1_000_003).wrapping_add(u64::try_from(number)?);
         let worker = Worker::new(kind, &locks, log.clone(), options.register, fastrand::Rng::with_seed(seed)).await?;
         tasks.spawn(worker.run(stop.clone()));

@@ -6,11 +6,12 @@ use std::time::Duration;
 use anyhow::Result;
 use bellwether::Error;
 use bellwether::error::Limit;
+use bellwether::lock::contract::AnyGuard;
 use bellwether::lock::{Locks, Wait};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::any_lock::{AnyGuard, AnyLock};
+use super::any_lock::AnyLock;
 use super::behavior::Behavior;
 use super::event_log::{AttemptLog, EventLog};
 use super::hold::RegisterClient;
@@ -108,7 +109,7 @@ impl Worker {
             Behavior::DropGuard => log.record(&EventKind::GuardDropped),
             Behavior::HandOver => {
                 log.record(&EventKind::HandedOver);
-                if let Ok(Some(token)) = guard.hand_over(lock).await
+                if let Ok(Some(token)) = lock.hand_over(&guard).await
                     && self.random.u8(..8) > 0
                 {
                     drop(guard);

@@ -5,13 +5,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bellwether::error::{LossReason, NotHeld};
+use bellwether::lock::contract::AnyGuard;
 use bellwether::lock::{Kind, LockOptions, LockType, Wait};
 use bellwether::store::HolderInfo;
 use bellwether::{Error, Locks};
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
 use super::scenarios::{Actor, SHORT_LEASE};
-use crate::client::any_lock::{AnyGuard, AnyLock};
+use crate::client::any_lock::{AnyLock, holds};
 use crate::history::{Event, EventKind, History, LockMode};
 use crate::{LockKind, clock};
 
@@ -186,7 +188,7 @@ impl LockUsers {
             LockCall::Extend => _ = guard.extend(LONG).await,
             LockCall::Renew => _ = guard.renew().await,
             LockCall::HandOver => {
-                let token = guard.hand_over(&attempt.lock).await;
+                let token = attempt.lock.hand_over(guard).await;
                 self.state().handed_over = token.ok().flatten();
             }
             LockCall::Release => match guard.release().await {
@@ -198,7 +200,7 @@ impl LockUsers {
                 Err(_) => {}
             },
             // The store's word counts for a broken holder too.
-            _ if guard.held().await == Ok(true) => self.record(attempt, began, &EventKind::Held),
+            _ if holds(guard).await == Ok(true) => self.record(attempt, began, &EventKind::Held),
             _ => {}
         }
         self.ask_guard(attempt, guard);
@@ -206,7 +208,7 @@ impl LockUsers {
 
     /// Records what a guard believes. Returns whether it holds its lock.
     fn ask_guard(&self, attempt: &Attempt, guard: &AnyGuard) -> bool {
-        let (at, loss) = (clock::now(), guard.loss());
+        let (at, loss) = (clock::now(), guard.lost().now_or_never());
         match loss {
             None => self.record_of(attempt, guard, at, &EventKind::Held),
             Some(LossReason::Released | LossReason::HandedOver) => {}

@@ -112,11 +112,11 @@ impl Servers {
             let server_options = server_options.with(&["appendonly", "yes"]).with(&["appendfsync", "always"]);
             options.push(server_options.with(&["bind-source-addr", &source_address(Endpoint::Server(index)).to_string()]));
         }
-        let set = match (topology, options.pop()) {
-            (Topology::Single, Some(only)) => ServerSet::Single(Box::new(Server::start_with(only)?)),
-            (_, None) => bail!("a topology has servers"),
-            (Topology::Sentinel, Some(last)) => {
-                options.push(last);
+        let set = match topology {
+            Topology::Single => {
+                ServerSet::Single(Box::new(Server::start_with(options.pop().context("a topology has servers")?)?))
+            }
+            Topology::Sentinel => {
                 // Sentinels connect from an address other than 127.0.0.1. Protected mode would reject it, and other
                 // Sentinels would take it for the address at which they can be reached.
                 let sentinel_options = ServerOptions::default().with(&["protected-mode", "no"]);
@@ -128,14 +128,8 @@ impl Servers {
                 let sentinel_options = sentinel_options.with(&["sentinel", "down-after-milliseconds", sentinel::SERVICE, "500"]);
                 ServerSet::Sentinel(Sentinel::start_each(options, &sentinel_options, Failovers::Automatic)?)
             }
-            (Topology::Cluster, Some(last)) => {
-                options.push(last);
-                ServerSet::Cluster(Cluster::start_each(options, Failovers::Automatic)?)
-            }
-            (Topology::Managed, Some(last)) => {
-                options.push(last);
-                ServerSet::Managed(Box::new(Managed::start(options)?))
-            }
+            Topology::Cluster => ServerSet::Cluster(Cluster::start_each(options, Failovers::Automatic)?),
+            Topology::Managed => ServerSet::Managed(Box::new(Managed::start(options)?)),
         };
         let url = if let ServerSet::Cluster(cluster) = &set {
             let seeds = cluster.nodes().get(SEEDS).unwrap_or_default();

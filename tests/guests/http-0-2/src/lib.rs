@@ -92,25 +92,16 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 forget(request);
                 respond(out, b"kept");
             }
-            ["keep-response"] => {
-                let response = OutgoingResponse::new(Fields::new());
-                forget(response.body().unwrap());
-                ResponseOutparam::set(out, Ok(response));
-            }
+            ["keep-response"] => forget(begin(out, Fields::new())),
             // Goes on after the last byte that it has announced.
             ["announced"] => {
-                let response = OutgoingResponse::new(Fields::from_list(&[("content-length".into(), b"2".into())]).unwrap());
-                let body = response.body().unwrap();
-                ResponseOutparam::set(out, Ok(response));
+                let body = begin(out, Fields::from_list(&[("content-length".into(), b"2".into())]).unwrap());
                 body.write().unwrap().write_all(b"ok").unwrap();
                 sleep(Duration::from_millis(200));
                 OutgoingBody::finish(body, None).unwrap();
             }
             ["give-up"] => {
-                let response = OutgoingResponse::new(Fields::new());
-                let body = response.body().unwrap();
-                ResponseOutparam::set(out, Ok(response));
-                drop(body);
+                drop(begin(out, Fields::new()));
                 sleep(Duration::from_millis(200));
             }
             ["seen"] => {
@@ -153,18 +144,14 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 respond(out, b"done");
             }
             ["hang-later"] => {
-                let response = OutgoingResponse::new(Fields::new());
-                let _body = response.body().unwrap();
-                ResponseOutparam::set(out, Ok(response));
+                let _body = begin(out, Fields::new());
                 sleep(Duration::from_hours(1));
             }
             // Waits for a lock, and answers until the client leaves.
             ["bill", gate, customer] => {
                 let _serving = open_lock(&format!("serving-{customer}")).acquire(Wait::Forever).unwrap();
                 open_lock(gate).acquire(Wait::Forever).unwrap().unwrap().release().unwrap();
-                let response = OutgoingResponse::new(Fields::new());
-                let body = response.body().unwrap();
-                ResponseOutparam::set(out, Ok(response));
+                let body = begin(out, Fields::new());
                 let stream = body.write().unwrap();
                 let end = std::iter::repeat_with(|| stream.blocking_write_and_flush(&[b'x'; 4096])).find_map(Result::err);
                 assert!(matches!(end, Some(StreamError::Closed)));
@@ -179,9 +166,7 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
             ["nothing"] => {}
             ["trap"] => panic!("on purpose"),
             ["trap-later"] => {
-                let response = OutgoingResponse::new(Fields::new());
-                let body = response.body().unwrap();
-                ResponseOutparam::set(out, Ok(response));
+                let body = begin(out, Fields::new());
                 body.write().unwrap().write_all(b"the beginning").unwrap();
                 panic!("on purpose");
             }
@@ -233,10 +218,16 @@ fn read(body: &IncomingBody) -> std::io::Result<String> {
     body.stream().unwrap().read_to_string(&mut text).map(|_| text)
 }
 
-fn respond(out: ResponseOutparam, text: &[u8]) {
-    let response = OutgoingResponse::new(Fields::new());
+/// Sends the head of a response, and returns its body.
+fn begin(out: ResponseOutparam, headers: Fields) -> OutgoingBody {
+    let response = OutgoingResponse::new(headers);
     let body = response.body().unwrap();
     ResponseOutparam::set(out, Ok(response));
+    body
+}
+
+fn respond(out: ResponseOutparam, text: &[u8]) {
+    let body = begin(out, Fields::new());
     let mut stream = body.write().unwrap();
     // The client may have gone.
     let _ = stream.write_all(text).and_then(|()| Write::flush(&mut stream));

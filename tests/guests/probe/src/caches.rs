@@ -1,6 +1,6 @@
 //! Commands for caches.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::{join, join_all, join3};
 
@@ -122,10 +122,7 @@ async fn invalid(name: &str) {
 /// Computes while calls are running, without polling them.
 async fn compute(name: &str, time: Duration) {
     let cache = open(name);
-    let computing = async {
-        let began = Instant::now();
-        while began.elapsed() < time {}
-    };
+    let computing = async { crate::misbehave::compute_for(time) };
     let (set, lookup) = (cache.set_one("key".to_owned(), vec![0xf6]), cache.lookup_one("other".to_owned(), 0));
     let (set, found, ()) = join3(set, lookup, computing).await;
     println!("set {set:?}, lookup {}", matches!(found, Ok(Outcome::Vacant(_))));
@@ -135,10 +132,7 @@ async fn compute(name: &str, time: Duration) {
 async fn flood(name: &str, key: &str, count: usize, time: Duration) {
     let cache = open(name);
     let reads = (0..count).map(async |_| cache.get_one(key.to_owned(), None).await.map(|value| value.map(|value| value.len())));
-    let computing = async {
-        let began = Instant::now();
-        while began.elapsed() < time {}
-    };
+    let computing = async { crate::misbehave::compute_for(time) };
     let (sizes, ()) = join(join_all(reads), computing).await;
     let right = sizes.iter().filter(|size| matches!(size, Ok(Some(_)))).count();
     println!("{right} values of {:?}", sizes.first());

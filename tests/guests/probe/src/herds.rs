@@ -1,6 +1,6 @@
 //! Commands for claims to compute an entry.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -141,17 +141,13 @@ fn herded(herd_timeout: u64, extend_timeout: u64) -> Options<'static> {
 /// Reads stale entries, computes until a call has returned a vacancy, and never takes that result.
 async fn leave(name: &str) {
     let cache = Cache::open(name, &herded(3_600_000, 3_600_000)).unwrap();
-    let compute = |time| {
-        let began = Instant::now();
-        while began.elapsed() < time {}
-    };
     // Sometimes the result is there before the call has returned.
     for key in 0.. {
         cache.set_one(key.to_string(), vec![1]).await.unwrap();
-        compute(Duration::from_millis(40));
+        misbehave::compute_for(Duration::from_millis(40));
         let mut reading = Box::pin(cache.get_one(key.to_string(), None));
         if (&mut reading).now_or_never().is_none() {
-            compute(Duration::from_millis(300));
+            misbehave::compute_for(Duration::from_millis(300));
             drop(reading);
             println!("{key}");
             return;

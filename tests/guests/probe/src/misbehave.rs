@@ -29,6 +29,11 @@ pub(crate) async fn run(args: &[&str]) {
     }
 }
 
+pub(crate) fn compute_for(time: Duration) {
+    let began = Instant::now();
+    while began.elapsed() < time {}
+}
+
 fn endless() {
     let mut turns = 0_u64;
     loop {
@@ -95,8 +100,7 @@ async fn hoard(count: usize) {
             Poll::Pending => untaken.push(begun),
         }
     }
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(1) {}
+    compute_for(Duration::from_secs(1));
     let second = join_all((0..count).map(call)).await;
     first.extend(join_all(untaken).await);
     let refused = |answers: &[Result<_, Error>]| {
