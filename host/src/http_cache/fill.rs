@@ -195,7 +195,7 @@ impl ResponseStore {
         }
         // With another value it was invalidated, and these random bits must not come back. Even a claim would make its successor due.
         let value = write_varies(random, names);
-        if self.value_at(place).await?.as_ref() != Some(&value) {
+        if self.value_of(&place.key, content.as_deref()).await?.as_ref() != Some(&value) {
             return Ok(());
         }
         let Some(vacancy) = self.cache.claim_early(&place.key, content.as_deref(), Instant::now()).await? else { return Ok(()) };

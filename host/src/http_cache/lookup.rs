@@ -164,16 +164,17 @@ impl ResponseStore {
     /// Reads an entry. Only a request whose response can be shared is to compute it if it is missing. `None` after the deadline.
     async fn read(&self, place: &EntryAddress, shares: bool, deadline: Instant) -> Result<Option<Found<Bytes>>, Error> {
         if !shares {
-            return Ok(Some(Box::pin(self.value_at(place)).await?.map_or(Found::Busy, Found::Hit)));
+            return Ok(Some(
+                Box::pin(self.value_of(&place.key, place.content.as_deref())).await?.map_or(Found::Busy, Found::Hit),
+            ));
         }
         let options = LookupOptions { content: place.content.as_deref(), wait: Wait::Forever, tags: &[] };
         let lookup = contract::lookup(&self.cache, slice::from_ref(&place.key), options, |_, value| Ok(value));
         Ok(Box::pin(timeout_at(deadline, lookup)).await.ok().transpose()?.and_then(|mut found| found.pop()))
     }
 
-    pub(super) async fn value_at(&self, place: &EntryAddress) -> Result<Option<Bytes>, Error> {
-        let options = GetOptions { content: place.content.as_deref(), joined: false };
-        contract::only_value(contract::get(&self.cache, slice::from_ref(&place.key), options).await?)
+    pub(super) async fn value_of(&self, key: &str, content: Option<&[u8]>) -> Result<Option<Bytes>, Error> {
+        contract::only_value(contract::get(&self.cache, &[key], GetOptions { content, joined: false }).await?)
     }
 
     async fn begin(&self, vacancy: Vacancy, place: EntryAddress, miss: ForwardReason, asked: u64) -> Answer {
