@@ -83,9 +83,10 @@ async fn tenant_requests_take_turns_except_in_an_outage() {
     let (store, platform) = platform();
     let caches = limited(&platform, "a", TenantQuotas::default().requests_at_once(1)).1;
     let (native, cache) = (caches.cache("c").open().unwrap(), caches.for_guest(1 << 30).cache("c").open().unwrap());
-    let reads = |count| join_all((0..count).map(|_| cache.get_many::<u8, _>(["k"])));
+    // Two keys, because the reads of one key would share a request.
+    let reads = |count| join_all((0..count).map(|_| cache.get_many::<u8, _>(["k", "l"])));
     store.fail(Op::GetMany, Fault::Late(SECOND), usize::MAX);
-    let mut unpolled = Box::pin(native.get_many::<u8, _>(["k"]));
+    let mut unpolled = Box::pin(native.get_many::<u8, _>(["k", "l"]));
     assert!((&mut unpolled).now_or_never().is_none(), "native code takes no turn, so this delays nobody");
     let began = Instant::now();
     assert!(reads(10).await.iter().all(Result::is_ok));
