@@ -1,7 +1,5 @@
 //! The policy of guests that were given one of their own: what both that policy and their tenant's present one allow.
 
-use std::path::Component;
-
 use crate::glob::Glob;
 use crate::guest::{CallLimits, Directory, Grant, Names};
 use crate::runtime::{AllowedHost, GuestPolicy};
@@ -51,20 +49,10 @@ fn names(given: &Names, of_tenant: &Names) -> Names {
     Names::of_patterns(common(&given.patterns(), &of_tenant.patterns(), narrower, Glob::covers))
 }
 
-/// The inner one of two directories, at the path where the guest would find it in `given`.
+/// A directory that both have, under the guest's name for it. One inside the tenant's does not count: it may be a link that leads
+/// out, and the tenant's guests can make it one at any time.
 fn directory(given: &Directory, of_tenant: &Directory) -> Option<Directory> {
-    let write = given.write && of_tenant.write;
-    if path_within(given, of_tenant).is_some() {
-        return Some(Directory { write, ..given.clone() });
-    }
-    let guest = format!("{}/{}", given.guest.trim_end_matches('/'), path_within(of_tenant, given)?.join("/"));
-    Some(Directory { host: of_tenant.host.clone(), guest, write })
-}
-
-/// The folders that lead from `outer` down to `inner`.
-fn path_within<'a>(inner: &'a Directory, outer: &Directory) -> Option<Vec<&'a str>> {
-    let parts = inner.host.strip_prefix(&outer.host).ok()?.components();
-    parts.map(|part| if let Component::Normal(name) = part { name.to_str() } else { None }).collect()
+    (given.host == of_tenant.host).then(|| Directory { write: given.write && of_tenant.write, ..given.clone() })
 }
 
 fn limits(one: &CallLimits, other: &CallLimits) -> CallLimits {
@@ -144,11 +132,7 @@ mod tests {
             let reaches = [Reach::Public, Reach::Anywhere].into_iter().filter(|reach| Some(*reach) <= widest);
             all.extend(reaches.map(|reach| format!("{host}:{port} {reach:?}")));
         }
-        for path in PATHS {
-            for directory in directories.iter().filter(|directory| path.starts_with(&directory.guest)) {
-                all.extend([false, directory.write].map(|write| format!("{path} {write}")));
-            }
-        }
+        all.extend(directories.iter().flat_map(|one| [false, one.write].map(|write| format!("{} {write}", one.guest))));
         all
     }
 
@@ -165,7 +149,7 @@ mod tests {
 
         #[test]
         fn intersection_with_all_rights_takes_nothing(policy in policies()) {
-            let directories = vec![Directory { host: "/".into(), guest: "/".to_owned(), write: true }];
+            let directories = PATHS.map(|path| Directory { host: path.into(), guest: path.to_owned(), write: true }).into();
             let all = GuestPolicy::default().grant(Grant { directories, network: true, ..Grant::all() });
             for (given, of_tenant) in [(&policy, &all), (&all, &policy), (&policy, &policy)] {
                 prop_assert_eq!(allowed(&intersection(given, of_tenant)), allowed(&policy));
@@ -180,14 +164,12 @@ mod tests {
     }
 
     #[test]
-    fn intersection_has_the_inner_directory_under_the_name_of_the_guest() {
+    fn intersection_has_only_the_directories_that_both_name() {
         let at = |host: &str, guest: &str, write| Directory { host: host.into(), guest: guest.to_owned(), write };
         let given = at("/srv/shop", "/data", true);
-        assert_eq!(directory(&given, &at("/srv", "/", false)), Some(at("/srv/shop", "/data", false)));
-        assert_eq!(directory(&given, &at("/srv/shop/in/new", "/", true)), Some(at("/srv/shop/in/new", "/data/in/new", true)));
-        for outside in ["/srv/shops", "/srv/shop/../other"] {
-            let outside = at(outside, "/", true);
-            assert_eq!((directory(&given, &outside), directory(&outside, &given)), (None, None));
+        assert_eq!(directory(&given, &at("/srv/shop/", "/", false)), Some(at("/srv/shop", "/data", false)));
+        for other in ["/srv", "/srv/shop/link", "/srv/shops", "/srv/shop/../other"] {
+            assert_eq!(directory(&given, &at(other, "/", true)), None, "{other}");
         }
     }
 
