@@ -246,8 +246,8 @@ mod tests {
 
     #[test]
     fn json_object_with_repeated_key_is_refused() {
-        for text in [r#"{"a":1,"a":2}"#, r#"[{"b":{"a":1,"\u0061":1}}]"#] {
-            assert_eq!(read(text), Err("an object has a key twice".to_owned()), "{text}");
+        for (text, end) in [(r#"{"a":1,"a":2}"#, 13), (r#"[{"b":{"a":1,"\u0061":1}}]"#, 24)] {
+            assert_eq!(read(text), Err(format!("an object has a key twice at line 1 column {end}")), "{text}");
         }
         let twice = r#"{"a":{"a":1},"b":[{"a":null},{"a":-1.5}],"":true,"@@TAG@@":[1]}"#;
         assert_eq!(Json::new(read(twice).unwrap()).unwrap().text(false), twice);
