@@ -14,7 +14,7 @@ pub(super) fn with_current_version(text: &str) -> String {
     let mut parts = text.split('@');
     let mut changed = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let name = changed.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"-:/".contains(letter)).next();
+        let name = changed.trim_end().rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"-:/%".contains(letter)).next();
         let is_ours = name.and_then(|name| name.split_once('/')).is_some_and(|(package, _)| PACKAGES.contains(&package));
         // In `use`, a dot follows the version.
         let version = part.split(|letter: char| !letter.is_ascii_digit() && letter != '.').next().unwrap_or_default();
@@ -59,6 +59,7 @@ mod tests {
             "include bellwether:sync/imports@1.0.0;",
             "use bellwether:core/types@1.0.0.{error}; // größe@1",
             "{bellwether:sync/lock@1.0.0",
+            "include bellwether:sync/%imports @1.0.0;",
         ] {
             for version in ["1.0.0", "1.2.10", "1.40.0"] {
                 assert_eq!(with_current_version(&text.replace("1.0.0", version)), text.replace("1.0.0", VERSION));
