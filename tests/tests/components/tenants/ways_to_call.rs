@@ -159,11 +159,11 @@ async fn guest_with_its_own_policy_has_only_what_its_tenant_has_now() {
     for _ in 0..2 {
         guest.answers("set exports key value", "ok").await;
         guest.is_refused("set billing key value", &["not granted"]).await;
-        guest.is_refused("allocate 32", &["memory"]).await;
+        assert!(matches!(guest.call("allocate 32").await, Err(GuestError::Memory { max, .. }) if max == 16 << 20));
         tenant.set_policy(wide.clone()).unwrap();
         guest.answers("set billing key value; allocate 32", "ok").await;
         guest.is_refused("set pages key value", &["not granted"]).await;
-        guest.is_refused("allocate 96", &["memory"]).await;
+        assert!(matches!(guest.call("allocate 96").await, Err(GuestError::Memory { max, .. }) if max == 64 << 20));
         tenant.set_policy(narrow.clone()).unwrap();
     }
     // The guest's own handle cannot bring back what the tenant has lost.
