@@ -31,6 +31,7 @@ pub use super::read::lookup::wait_of;
 pub use super::update::revision::{CborChange, Committed};
 
 /// The most gets that can be joined. Their values have at most 1 MiB together.
+#[cfg(feature = "component")]
 pub(crate) const JOINED_GETS: usize = 64;
 
 /// The arguments or results of a call, one for each key. A list of one is not allocated.
@@ -420,6 +421,7 @@ impl Answer {
 
     /// Whether the caller has to ask for this key alone.
     #[must_use]
+    #[cfg(feature = "component")]
     pub(crate) fn is_deferred(&self) -> bool {
         self.reading == Reading::Deferred
     }

@@ -282,6 +282,7 @@ impl Caches {
     /// The same caches for one guest, whose reads use at most this much memory of the host at once: for entries on their way from
     /// the store, for values that are being unpacked, and for results that the guest has not taken yet. Further reads wait. One
     /// that needs more than that by itself runs alone.
+    #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has guests"))]
     pub(crate) fn for_guest(self, bytes: u64) -> Self {
         let tenant = self.tenant_memory.as_ref().and_then(|tenant| tenant.current());
         let memory = tenant.map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
