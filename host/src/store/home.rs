@@ -62,6 +62,7 @@ impl Home {
     }
 
     /// Makes sure that the tasks run although no caller does.
+    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only a store on Redis has tasks of its own"))]
     pub(crate) fn leave_idle_runtime(&self) {
         let mut home = self.0.runtime.write().unwrap_or_else(PoisonError::into_inner);
         if home.as_ref().is_some_and(|present| may_idle(present) && !has_ended(present)) {
