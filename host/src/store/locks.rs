@@ -72,7 +72,7 @@ pub trait LockStore: Send + Sync {
     /// How many holders the lock has at the moment, including other programs. The count ends at `limit`, which is at least 1.
     fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32>;
 
-    /// Reads who holds these locks, in whatever way, including other programs. A lock that nobody holds is left out.
+    /// Reads the holders of these locks, of any kind and from any program. A lock without a holder is left out.
     fn inspect<'a>(&'a self, locks: LockSelection<'a>) -> Reply<'a, Vec<LockInfo>>;
 
     /// Takes the lock away from the given holder, if it still holds it in whatever way: its token cannot be used again, the fence rises above

@@ -29,7 +29,7 @@ pub(crate) trait Attempts {
     /// Whether anybody holds the lock.
     async fn is_locked(&self, lock: &LockKeys) -> Result<bool, Error>;
 
-    /// Who holds the lock.
+    /// Reads the holders of the lock.
     async fn lock_info(&self, lock: &LockKeys) -> Result<Option<LockInfo>, Error>;
 }
 
