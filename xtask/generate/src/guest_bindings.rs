@@ -17,6 +17,15 @@ struct Module {
     export: Option<&'static str>,
 }
 
+/// The methods that the SDK does not call. Each guest would compile their bindings.
+fn unused_methods(module: &Module) -> &'static [&'static str] {
+    match module.name {
+        "guest" => &["cache.take"],
+        "blocking" => &["cache.take", "guard.lost"],
+        _ => &[],
+    }
+}
+
 const MODULES: [Module; 7] = [
     Module { name: "guest", package: "wit", world: "guest", export: Some("export_guest") },
     Module { name: "blocking", package: "wit/sync", world: "imports", export: None },
@@ -37,6 +46,7 @@ pub(crate) fn generate(root: &Path) -> Result<crate::Files> {
             generate_all: module.name == "guest",
             pub_export_macro: module.export.is_some(),
             export_macro_name: module.export.map(str::to_owned),
+            skip: unused_methods(module).iter().map(|method| format!("[method]{method}")).collect(),
             runtime_path: Some("::wit_bindgen::rt".to_owned()),
             ..Opts::default()
         };
