@@ -1,4 +1,4 @@
-"""Different calls of cached functions have different entries, and those that had one of their own in released versions keep it."""
+"""Different calls of cached functions have different entries. `stored.txt` has the names of these entries."""
 
 import copy
 import functools
@@ -10,19 +10,19 @@ import threading
 from collections import Counter, OrderedDict, defaultdict, namedtuple
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
-from datetime import date, datetime, timedelta, timezone
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
-from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import pytest
-from cases import Catalogue, Item, Size, cache
+from cases import cache
 from generated import ALIKE, LEAVES, Color, Level, Pair, Payment, Refund, nested
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from mypy import api as mypy
+from stored_samples import logged, variadic
 from werkzeug.datastructures import MultiDict
 
 from bellwether_guest import Cache, EncodeError, InvalidError, testing
@@ -183,68 +183,6 @@ def test_argument_without_data_is_refused_by_its_name():
     for value in (object(), [lambda: 1], circle, "\ud800"):
         with pytest.raises(EncodeError, match="show cannot be a part of a key"):
             shown()(value)
-
-
-def logged(function):
-    @functools.wraps(function)
-    def wrapper(*args, **kwargs):
-        return function(*args, **kwargs)
-
-    return wrapper
-
-
-@cache.cached()
-@logged
-def plain(a, b=2.5, *rest, c=None, **more):
-    return 0
-
-
-@cache.cached()
-def typed(item: Item | None, sizes: Sequence[Size], pair: Pair, both: tuple[int, frozenset[str]], names: dict[int, Item]):
-    return 0
-
-
-@dataclass
-class Shop:
-    id: int
-
-    @cache.cached()
-    def price(self, article):
-        return 0
-
-
-def nested_function(app):
-    @cache.cached()
-    def view(id):
-        return app and 0
-
-    return view
-
-
-RELEASED = [
-    (lambda: plain(1), "test_keys.plain a56161016162f941006163f6646d6f7265a0647265737480"),
-    (
-        lambda: plain("é", b"\0", [True, 2**70], {"z": 0.1, 1: {2, 1}}, c=-0.0, z=1, aa=2),
-        "test_keys.plain a5616162c3a9616241006163f98000646d6f7265a2617a016261610264726573748282f5c249400000000000000000a201d90102820102617afb3fb999999999999a",
-    ),
-    (
-        lambda: plain([NOON, date(2020, 1, 2), Decimal("1.10"), UUID(int=7), re.compile("a")]),
-        "test_keys.plain a5616185c07819323032302d30312d30315431323a30303a30302b30313a3030d903ec6a323032302d30312d3032c48221186ed8255000000000000000000000000000000007d82361616162f941006163f6646d6f7265a0647265737480",
-    ),
-    (
-        lambda: typed(Item("a"), [Size.SMALL], Pair(1, 2), (1, frozenset("ba")), {1: Item("b")}),
-        "test_keys.typed a564626f74688201d901028261616162646974656da2646e616d6561616473697a6561736470616972820102656e616d6573a101a2646e616d6561626473697a6561736573697a6573816173",
-    ),
-    (lambda: Shop(1).price("pen"), "test_keys.Shop.price a26473656c66a1626964016761727469636c656370656e"),
-    (lambda: Catalogue().page(2), "cases.Catalogue.page a1666e756d62657202"),
-    (lambda: nested_function(object())(7), "test_keys.nested_function.<locals>.view a162696407"),
-]
-
-
-@pytest.mark.parametrize(("call", "entry"), RELEASED, ids=range(len(RELEASED)))
-def test_entry_is_that_of_the_released_sdk(call, entry):
-    call()
-    assert [f"{address.key} {address.content.hex()}" for address in store.entries] == [entry]
 
 
 def timed(function):
@@ -473,7 +411,7 @@ def test_delete_finds_its_entry_with_and_without_the_object():
 def test_cached_method_looks_like_a_method():
     pages = Pages()
     assert (pages.page.__name__, str(inspect.signature(pages.page)), pages.page) == ("page", "(number=1, size=10)", pages.page)
-    assert copy.deepcopy(plain) is plain
+    assert copy.deepcopy(variadic) is variadic
 
 
 def test_key_that_names_no_parameter_is_refused():
