@@ -79,7 +79,6 @@ pub mod blocking;
 mod cache;
 mod cache_options;
 pub mod cbor;
-mod change;
 mod cycles;
 mod error;
 mod imports;
@@ -103,9 +102,9 @@ mod time;
 mod token;
 mod while_held;
 
+pub use bellwether_cbor::{AsChange, Change, Replace};
 pub use cache::{Cache, Found, RateLimiter, Vacancy};
 pub use cache_options::{CacheOptions, Herd, StageChoice};
-pub use change::{AsChange, Change, Replace};
 pub use error::{ComputeError, Error, Reason, Result};
 pub use join::{join_all, join_at_most};
 pub use lock::{Guard, Lock, LockHolder, MultiGuard, MultiLock, RwLock, Semaphore};

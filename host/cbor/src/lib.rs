@@ -19,6 +19,7 @@ mod forms;
 mod items;
 mod merge;
 mod quoted_keys;
+mod update;
 mod usage;
 
 pub use decode::decode;
@@ -28,6 +29,7 @@ pub use exact::{plain_form, split_exact};
 pub use forms::{encode, encode_readable};
 pub use items::{BELOW_I64, restore_tags, special_items, tag_name};
 pub use merge::{Doubt, Original};
+pub use update::{AsChange, Change, Replace};
 
 /// What a cache stores its values as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -116,6 +116,7 @@ mod update;
 mod version;
 mod write;
 
+pub use bellwether_cbor::{AsChange, Change, Replace};
 #[cfg(feature = "component")]
 pub(crate) use bucket::KeyPage;
 pub use builder::CacheBuilder;
@@ -135,7 +136,6 @@ pub use rate_limiter::RateLimiter;
 pub use read::lookup::Found;
 pub use settings::{CacheSettings, Pinned};
 pub(crate) use settings::{Defaults, UPDATE_TIMEOUT};
-pub use update::{AsChange, Change, Replace};
 
 pub use crate::envelope::KeyId;
 #[doc(inline)]

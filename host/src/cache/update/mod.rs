@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bellwether_cbor::{AsChange, Change};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use serde::Serialize;
@@ -21,90 +22,6 @@ pub(super) mod revision;
 mod touch;
 pub(super) mod turns;
 
-/// What an [update](Cache::update) does with an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Change<T> {
-    /// Stores this value. An entry that exists keeps its expiry, and a new one gets that of the cache.
-    Set(T),
-    /// Stores this value with a new expiry.
-    SetFor(T, Duration),
-    /// Deletes the entry.
-    Delete,
-    /// Leaves the entry as it is.
-    Keep,
-}
-
-/// Has an [update](Cache::update) store its result whole, so that no unknown field of the old value stays. Expiry and tags still do.
-///
-/// It wraps the new value, a [`Change`] or a `Result`: `cache.update("seat", |_: Option<User>| Replace(new_user()))`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Replace<R>(pub R);
-
-/// What the function of an [update](Cache::update) can return: the new value, a [`Change`], or a `Result` whose error keeps the entry.
-/// [`Replace`] can wrap each of them.
-pub trait AsChange<T> {
-    /// What is done with the entry.
-    fn as_change(&self) -> Change<&T>;
-
-    /// Whether nothing of the old value is kept, as with [`Replace`].
-    fn replaces_whole_value(&self) -> bool {
-        false
-    }
-}
-
-impl<T> AsChange<T> for T {
-    fn as_change(&self) -> Change<&T> {
-        Change::Set(self)
-    }
-}
-
-impl<T> AsChange<T> for Change<T> {
-    fn as_change(&self) -> Change<&T> {
-        match self {
-            Self::Set(value) => Change::Set(value),
-            Self::SetFor(value, expire) => Change::SetFor(value, *expire),
-            Self::Delete => Change::Delete,
-            Self::Keep => Change::Keep,
-        }
-    }
-}
-
-impl<T, E> AsChange<T> for Result<T, E> {
-    fn as_change(&self) -> Change<&T> {
-        self.as_ref().map_or(Change::Keep, Change::Set)
-    }
-}
-
-impl<T> AsChange<T> for Replace<T> {
-    fn as_change(&self) -> Change<&T> {
-        self.0.as_change()
-    }
-
-    fn replaces_whole_value(&self) -> bool {
-        true
-    }
-}
-
-impl<T> AsChange<T> for Replace<Change<T>> {
-    fn as_change(&self) -> Change<&T> {
-        self.0.as_change()
-    }
-
-    fn replaces_whole_value(&self) -> bool {
-        true
-    }
-}
-
-impl<T, E> AsChange<T> for Replace<Result<T, E>> {
-    fn as_change(&self) -> Change<&T> {
-        self.0.as_change()
-    }
-
-    fn replaces_whole_value(&self) -> bool {
-        true
-    }
-}
-
 impl Cache {
     /// Reads a value, computes its change, and writes that if the entry is still the same. Otherwise it begins again, for up to the
     /// [`update_timeout`](super::CacheSettings::update_timeout). So `function` can run several times. The call returns its last result.
@@ -113,7 +30,7 @@ impl Cache {
     /// store itself, and a stale value counts as a value.
     ///
     /// To a reader of `T`, an update is a `get` and a `set`. Beyond that, it keeps the fields that `T` ignores, and the stored form of
-    /// what the function does not change. [`Replace`] keeps neither.
+    /// what the function does not change. [`Replace`](super::Replace) keeps neither.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What an [update](crate::Cache::update) does with an entry.
+/// What an update does with an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change<T> {
     /// Stores this value. An entry that exists keeps its expiry, and a new one gets that of the cache.
@@ -15,13 +15,13 @@ pub enum Change<T> {
     Keep,
 }
 
-/// Has an [update](crate::Cache::update) store its result whole, so that no unknown field of the old value stays. Expiry and tags still do.
+/// Has an update store its result whole, so that no unknown field of the old value stays. Expiry and tags still do.
 ///
 /// It wraps the new value, a [`Change`] or a `Result`: `cache.update("seat", |_: Option<User>| Replace(new_user()))`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replace<R>(pub R);
 
-/// What the function of an [update](crate::Cache::update) can return: the new value, a [`Change`], or a `Result` whose error keeps the entry.
+/// What the function of an update can return: the new value, a [`Change`], or a `Result` whose error keeps the entry.
 /// [`Replace`] can wrap each of them.
 pub trait AsChange<T> {
     /// What is done with the entry.
