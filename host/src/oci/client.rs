@@ -20,8 +20,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::{SocksV4, SocksV5, Tunnel};
+use hyper_util::client::legacy::connect::{Connected, HttpConnector};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
@@ -32,8 +32,8 @@ use tower_service::Service;
 use url::Url;
 
 use super::faults;
-use super::link::Link;
 use crate::error::RegistryFault;
+use crate::util::link::Link;
 
 /// It includes the proxy's answer, and the handshake of TLS.
 const CONNECT_TIME: Duration = Duration::from_secs(10);
@@ -205,7 +205,11 @@ impl Service<Uri> for Route {
 
 impl Route {
     async fn connect(self, target: Uri) -> Result<Stream, ConnectError> {
-        let link = |stream, is_proxied| TokioIo::new(Link { stream: TokioIo::new(stream), is_proxied });
+        // The requests that a proxy reads have to name their host.
+        let link = |stream, is_proxied| -> Stream {
+            let describe: fn(&_) -> _ = if is_proxied { |_| Connected::new().proxy(true) } else { |_| Connected::new() };
+            TokioIo::new(Link { stream: TokioIo::new(stream), describe, on_read: |_| () })
+        };
         let Some(proxy) = self.proxies.intercept(&target) else { return Ok(link(tcp().call(target).await?.into(), false)) };
         let (address, mut to_proxy) = (proxy.uri().clone(), HttpsConnector::from((tcp(), self.tls)));
         Ok(match proxy.uri().scheme_str() {

@@ -25,8 +25,6 @@ mod faults;
 #[cfg(feature = "oci")]
 mod layout;
 #[cfg(feature = "oci")]
-mod link;
-#[cfg(feature = "oci")]
 mod pull;
 #[cfg(feature = "oci")]
 mod push;

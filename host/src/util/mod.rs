@@ -5,6 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub(crate) mod backoff;
 #[cfg(feature = "component")]
 pub(crate) mod blocking;
+#[cfg(any(feature = "http", feature = "oci"))]
+pub(crate) mod link;
 pub(crate) mod migrating_task;
 pub(crate) mod schedule;
 pub(crate) mod supervisor;

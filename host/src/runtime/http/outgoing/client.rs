@@ -21,7 +21,7 @@ use super::connect_timeout::TimedConnector;
 use super::open_request::REQUEST_BYTES;
 use super::resolver::{LookUp, Resolver, look_up};
 use super::socket::Socket;
-use super::streams::{LimitReader, POOLS, Stream, Streams};
+use super::streams::{LimitReader, POOLS, Stream, Streams, limit_reader};
 use super::{PlatformLayer, TraceHeaders};
 use crate::account::{Account, Holding, charged};
 use crate::runtime::allowed_host::Reach;
@@ -193,7 +193,7 @@ impl Service<Uri> for TlsConnector {
 
     fn call(&mut self, target: Uri) -> Self::Future {
         let streams = self.streams(&target).unwrap_or_default();
-        Box::pin(self.https.call(target).map_ok(|stream| TokioIo::new(LimitReader::new(TokioIo::new(stream), streams))))
+        Box::pin(self.https.call(target).map_ok(|stream| TokioIo::new(limit_reader(TokioIo::new(stream), streams))))
     }
 }
 

@@ -3,14 +3,11 @@
 //! hyper's pool keeps one such connection for a server. A request beyond the server's limit of streams would wait there unseen, and
 //! hyper does not tell that limit. So a tenant has several pools, and the limit is read from the server's first frame.
 
-use std::io::{self, IoSlice};
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, ready};
 
-use hyper_util::client::legacy::connect::{Connected, Connection};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use hyper_util::client::legacy::connect::Connection;
 
+use crate::util::link::Link;
 use crate::util::lock;
 
 /// The most shared connections of a tenant to one server. A request that fits into none has its own connection, as with HTTP/1.1.
@@ -72,65 +69,24 @@ fn limit_in(preface: &[u8]) -> Option<u32> {
 }
 
 /// A connection above TLS that tells its server's limit to the [`Streams`], and keeps them alive.
-pub(super) struct LimitReader<S> {
-    stream: S,
-    streams: Arc<Streams>,
-    /// What the server has sent so far. `None` once the limit is known.
-    preface: Option<Vec<u8>>,
-}
+pub(super) type LimitReader<S> = Link<S, Box<dyn FnMut(&[u8]) + Send>>;
 
-impl<S: Connection> LimitReader<S> {
-    pub(super) fn new(stream: S, streams: Arc<Streams>) -> Self {
-        let preface = stream.connected().is_negotiated_h2().then(Vec::new);
-        if preface.is_none() {
-            // One pool has any number of connections of HTTP/1.1.
-            streams.set_limit(u32::MAX);
+pub(super) fn limit_reader<S: Connection>(stream: S, streams: Arc<Streams>) -> LimitReader<S> {
+    // What the server has sent so far. `None` once the limit is known.
+    let mut preface = stream.connected().is_negotiated_h2().then(Vec::new);
+    if preface.is_none() {
+        // One pool has any number of connections of HTTP/1.1.
+        streams.set_limit(u32::MAX);
+    }
+    let on_read = move |bytes: &[u8]| {
+        let Some(begun) = &mut preface else { return };
+        begun.extend(bytes.iter().take(MAX_PREFACE));
+        if let Some(limit) = limit_in(begun) {
+            streams.set_limit(limit);
+            preface = None;
         }
-        Self { stream, streams, preface }
-    }
-}
-
-impl<S: Connection> Connection for LimitReader<S> {
-    fn connected(&self) -> Connected {
-        self.stream.connected()
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for LimitReader<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        if let Some(preface) = &mut self.preface {
-            preface.extend(buffer.filled().iter().skip(before).take(MAX_PREFACE));
-            if let Some(limit) = limit_in(preface) {
-                self.streams.set_limit(limit);
-                self.preface = None;
-            }
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for LimitReader<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
+    };
+    Link { stream, describe: S::connected, on_read: Box::new(on_read) }
 }
 
 #[cfg(test)]

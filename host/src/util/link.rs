@@ -1,31 +1,35 @@
-//! The connection below the client of a registry.
+//! The connection below a client of HTTP.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A connection that tells the client whether a proxy reads its requests. These then have to name their host.
-pub(super) struct Link<S> {
-    pub(super) stream: S,
-    pub(super) is_proxied: bool,
+/// A connection with its own description for the client. `on_read` sees the bytes that arrive.
+pub(crate) struct Link<S, R = fn(&[u8])> {
+    pub(crate) stream: S,
+    pub(crate) describe: fn(&S) -> Connected,
+    pub(crate) on_read: R,
 }
 
-impl<S> Connection for Link<S> {
+impl<S, R> Connection for Link<S, R> {
     fn connected(&self) -> Connected {
-        Connected::new().proxy(self.is_proxied)
+        (self.describe)(&self.stream)
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Link<S> {
+impl<S: AsyncRead + Unpin, R: FnMut(&[u8]) + Unpin> AsyncRead for Link<S, R> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        (self.on_read)(buffer.filled().get(before..).unwrap_or_default());
+        Poll::Ready(Ok(()))
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Link<S> {
+impl<S: AsyncWrite + Unpin, R: Unpin> AsyncWrite for Link<S, R> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
