@@ -130,9 +130,7 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [() => "error" in Response, false],
     [() => streamOf(1).pipeTo(new WritableStream(), { signal: new AbortController().signal }), "throws TypeError"],
   ],
-  "`DecompressionStream` does not notice that `deflate` or `deflate-raw` is cut off. It throws for several members of `gzip`.": [
-    [async () => (await decompress("deflate", (await compress("deflate", counting(300))).slice(0, 99))).length < 300, true],
-    [async () => (await decompress("deflate-raw", (await compress("deflate-raw", counting(300))).slice(0, 99))).length < 300, true],
+  "`DecompressionStream` throws for several members of `gzip`.": [
     [() => compress("gzip", counting(3)).then((member) => decompress("gzip", member, member)), "throws TypeError"],
   ],
   "After an error, a `fatal` decoder keeps the byte order mark of its next text.": [

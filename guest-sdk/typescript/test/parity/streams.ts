@@ -69,18 +69,21 @@ export const STREAM_CALLS: Calls = {
     const writer = writable.getWriter();
     return Promise.all([writer.write(await compress("gzip", counting(9))), writer.close(), bytesOf(readable)]);
   },
-  async "compression refuses gzip that is damaged or cut off"() {
-    const bytes = await compress("gzip", counting(300));
-    // The class of the error depends on the version of Node.js.
-    return each(
-      [bytes.slice(0, 0), bytes.slice(0, 8), bytes.slice(0, 99), bytes.slice(0, -1), bytes.slice().fill(0, 50, 60), counting(30)],
-      (damaged) =>
-        decompress("gzip", damaged).then(
+  "compression refuses data that is damaged or cut off": () =>
+    each([...FORMATS], async (format) => {
+      const bytes = await compress(format, counting(300));
+      const flipped = (at: number) => bytes.map((byte, index) => (index === at ? byte ^ 1 : byte));
+      const cut = [1, 8, 99, -4, -1].map((end) => bytes.slice(0, end));
+      // Raw data has no checksum.
+      const damaged = format === "deflate-raw" ? [] : [bytes.slice().fill(0, 50, 60), flipped(bytes.length - 1), counting(30)];
+      // The class of the error depends on the version of Node.js.
+      return each([bytes.slice(0, 0), ...cut, ...damaged], (bad) =>
+        decompress(format, bad).then(
           ({ length }) => length,
           () => "refused",
         ),
-    );
-  },
+      );
+    }),
   "signal reaches its listeners"({ pause }) {
     const [control, events] = [new AbortController(), [] as string[]];
     const signals = [control.signal, AbortSignal.any([control.signal])];
