@@ -53,6 +53,7 @@ async function optionsOf(request: Request | undefined, given: RequestInit): Prom
   // A `Request` can serve as the options, and has no properties of its own to copy.
   const { method = request?.method ?? "GET", signal = request?.signal, body: own } = given;
   if (!METHOD.test(method)) throw new TypeError(`${JSON.stringify(method)} is no method of HTTP: give one such as "POST"`);
+  if (given.integrity) throw new TypeError("`fetch` cannot check `integrity` in a component: compare the `crypto.subtle.digest` of the body");
   const owner = own === undefined || own === null ? request : given instanceof Request ? given : undefined;
   const content = (owner ? unusedBodyOf(owner) : knownBody(own)) ?? undefined;
   if (content !== undefined && /^(GET|HEAD)$/i.test(method)) throw new TypeError(`a ${method} request has no body: give a method such as "POST"`);

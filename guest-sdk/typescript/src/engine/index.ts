@@ -11,7 +11,7 @@ import { repairBuffer } from "./buffer";
 import { repairDecompression } from "./compression";
 import { replaceFetch } from "./fetch";
 import { IS_DEFAULT_ENGINE } from "./kind";
-import { warnOfLocales } from "./locales";
+import { refuseLocales } from "./locales";
 import { repairMessages } from "./messages";
 import { repairPerformance } from "./performance";
 import { provideProcessEnv } from "./settings";
@@ -22,7 +22,7 @@ if (IS_DEFAULT_ENGINE) {
   trackTimers();
   logStacks();
   nameTypes();
-  if (!("Intl" in globalThis)) warnOfLocales();
+  if (!("Intl" in globalThis)) refuseLocales();
   repairMessages();
   repairBodies();
   replaceFetch();

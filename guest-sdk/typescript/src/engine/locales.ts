@@ -1,6 +1,6 @@
-// Warns of code that gives another result than under Node.js, and no error, because the engine has no `Intl`.
+// The engine has no `Intl`, and would ignore a locale or an option without an error. A call that names neither only warns.
 
-export function warnOfLocales(): void {
+export function refuseLocales(): void {
   for (const { prototype } of [Number, BigInt, Date, String]) {
     const methods = prototype as unknown as Record<string, (...args: unknown[]) => unknown>;
     for (const name of ["toLocaleString", "toLocaleDateString", "toLocaleTimeString", "localeCompare"]) {
@@ -8,7 +8,9 @@ export function warnOfLocales(): void {
       if (original === undefined) continue;
       let hasWarned = false;
       methods[name] = function (...args) {
-        if (!hasWarned) console.warn(`\`${name}\` ignores locales and options, because a component has no Intl: use a library for them`);
+        const isLocalized = args.slice(name === "localeCompare" ? 1 : 0).some((given) => given !== undefined);
+        if (isLocalized) throw new RangeError(`\`${name}\` takes no locale and no options, because a component has no Intl: use a library for them`);
+        if (!hasWarned) console.warn(`\`${name}\` follows no locale, because a component has no Intl: use a library for that`);
         hasWarned = true;
         return original.apply(this, args);
       };

@@ -130,7 +130,7 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
   },
   async log() {
     console.error(new SyntaxError("logged"));
-    return new Response((1234.5).toLocaleString("de-DE"));
+    return new Response((1234.5).toLocaleString());
   },
   broken: async () => new Response(brokenStream()),
   report: async (name) => Response.json(await new Cache("reports").getOrCompute(name, () => sleep(100).then(() => increment(name)))),

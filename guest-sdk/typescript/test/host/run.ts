@@ -202,7 +202,7 @@ test("log has the type, the stack and the cause of an error, and names what the 
   await Promise.all([get("/throw"), get("/log")]);
   await logged(/TypeError: thrown\n.*priceOfItem[^]*caused by RangeError: beneath/);
   await logged(/SyntaxError: logged\n.*log@/);
-  await logged(/`toLocaleString` ignores locales/);
+  await logged(/`toLocaleString` follows no locale/);
 });
 
 test("handler gets the bytes of a large upload", async () => {

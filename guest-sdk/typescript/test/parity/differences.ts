@@ -10,6 +10,8 @@ import { compress, decompress } from "./streams";
 const { subtle } = crypto;
 const sentHeaders = async (server: string, init?: RequestInit) => (await (await fetch(`${server}/seen`, init)).json()).headers;
 
+const integrityOf = async (text: string) => `sha256-${Buffer.from(await subtle.digest("SHA-256", utf8(text))).toString("base64")}`;
+
 async function fieldOf(...given: unknown[]): Promise<unknown> {
   const form = new FormData();
   form.append("a", ...(given as [string]));
@@ -36,10 +38,11 @@ const LAST_PARTS = ['name="b%22"|Content-Type: c/d||é|', 'name="c"; filename="c
 
 /** Calls, each with its outcome in a component. Under Node.js, each has to have another. */
 export const DIFFERENCES: Record<string, [Call, unknown][]> = {
-  "There is no `Intl`. `toLocaleString` and `localeCompare` ignore locales, and warn.": [
+  "There is no `Intl`. `toLocaleString` and `localeCompare` throw for a locale or an option, and otherwise warn.": [
     [() => typeof Intl, "undefined"],
-    [() => (1234.5).toLocaleString("de-DE"), "1234.5"],
-    [() => "ä".localeCompare("z", "de") > 0, true],
+    [() => (1234.5).toLocaleString("de-DE"), "throws RangeError"],
+    [() => "a10".localeCompare("a9", undefined, { numeric: true }), "throws RangeError"],
+    [() => "ä".localeCompare("z") > 0, true],
   ],
   "Strings have no `normalize`, regular expressions no `\\p{…}`, and `toLowerCase` no final sigma.": [
     [() => "é".normalize(), "throws TypeError"],
@@ -80,10 +83,10 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [async ({ server }) => (await (await fetch(`${server}/encoded/br`)).text()) === "text", false],
     [async ({ server }) => (await fetch(`${server}/encoded/gzip`)).headers.has("content-encoding"), false],
   ],
-  "`fetch` ignores `cache`, `referrer` and `integrity`, and throws for a `data:` URL.": [
+  "`fetch` ignores `cache` and `referrer`, and throws for `integrity` and for a `data:` URL.": [
     [async ({ server }) => "cache-control" in (await sentHeaders(server, { cache: "no-store" })), false],
     [async ({ server }) => "referer" in (await sentHeaders(server, { referrer: server })), false],
-    [async ({ server }) => (await fetch(`${server}/echo`, { integrity: "sha256-AAAA" })).status, 200],
+    [async ({ server }) => (await fetch(`${server}/echo`, { integrity: await integrityOf("GET ") })).status, "throws TypeError"],
     [() => fetch("data:,a"), "throws TypeError"],
   ],
   "A field of a `FormData` with a file name can be bytes or a text. A stream throws. Without a name, so does a `Buffer` that is no text.": [
