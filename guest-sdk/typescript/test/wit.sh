@@ -14,6 +14,11 @@ project() {
     sed 's|bellwether-guest/build|../../../src/bundler/index.mjs|' "$2" > "build/$1/bundle.mjs"
 }
 
+# A package that does at its top what a project's own modules must not.
+mkdir -p build/node_modules/early
+echo 'export const number = Math.random();' > build/node_modules/early/random.js
+echo 'export const variable = process.env.EARLY;' > build/node_modules/early/variable.js
+
 project handler $templates/typescript/common/bundle.mjs
 project own-bundler host/own-bundle.mjs
 jco guest-types build/handler/wit --quiet --world-name handler-with-environment --out-dir build/handler/types

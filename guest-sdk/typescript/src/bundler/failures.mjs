@@ -21,6 +21,12 @@ for (const { prototype } of [Error, contentGlobal.Error]) {
     },
   });
 }
+// Whether the project's own code has called the function that asks, and not a package. jco and the SDK only pass such a call on.
+contentGlobal[Symbol.for("bellwether.isOwnCall")] = () => {
+  const files = new Error().stack.split("\n").map((frame) => frame.replace(/^[^@]*@|:\d+$/g, ""));
+  const caller = files.find((file) => !/\/engine\/settings\.ts$|node_modules\/(unenv|@bytecodealliance)\//.test(file));
+  return $sourceLines.files.includes(caller) && !caller.includes("node_modules/");
+};
 function $isError(thrown) {
   return thrown instanceof Error || thrown instanceof contentGlobal.Error;
 }

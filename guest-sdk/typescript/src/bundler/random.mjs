@@ -22,7 +22,13 @@ function $untilBuilt(owner, name, substitute) {
     return $hasRandom ? original.apply(this, args) : substitute();
   };
 }
+function $refuseRandom(name) {
+  const problem = name + " is called while the component is built, and all instances would share the result";
+  throw new contentGlobal.Error(problem + ": move the call from the top of the module into a function");
+}
 $untilBuilt(contentGlobal.Math, "random", () => {
+  // Packages draw the names of their private keys at their tops, and the author cannot move that.
+  if (contentGlobal[Symbol.for("bellwether.isOwnCall")]?.()) $refuseRandom("Math.random");
   const place = new Error().stack.split("\n")[0];
   const warning = "warning: Math.random() is called while the component is built, so all instances get the same number: " + place;
   // The build shows only the standard output.
@@ -31,10 +37,7 @@ $untilBuilt(contentGlobal.Math, "random", () => {
   return Math.random();
 });
 for (const name of ["getRandomValues", "randomUUID"]) {
-  $untilBuilt(contentGlobal.Crypto.prototype, name, () => {
-    const problem = "crypto." + name + " is called while the component is built, and all instances would share the result";
-    throw new contentGlobal.Error(problem + ": move the call from the top of the module into a function");
-  });
+  $untilBuilt(contentGlobal.Crypto.prototype, name, () => $refuseRandom("crypto." + name));
 }
 `;
 

@@ -54,11 +54,7 @@ export function provideProcessEnv(): void {
   const deleted = new Set<string | symbol>();
   const view = viewOf((name) => {
     if (deleted.has(name)) return undefined;
-    if (isBeingBuilt() && !readEarly.has(name)) {
-      readEarly.add(name);
-      // The build shows only the standard output.
-      console.log(`warning: process.env.${name} is read while the component is built, and has no value yet: read it in a function`);
-    }
+    if (isBeingBuilt()) noteEarlyRead(name);
     return environment().get(name);
   });
   const env = new Proxy<Settings>({}, {
@@ -72,6 +68,16 @@ export function provideProcessEnv(): void {
   // The `process` that jco adds to the bundle reads `__env__`. Libraries such as Hono read `globalThis.process.env` if there is an
   // `EdgeRuntime`, which stands for an engine with the interfaces of the web and without those of Node.js.
   Object.assign(globalThis, { __env__: env, process: { env }, EdgeRuntime: "bellwether" });
+}
+
+/** Packages look for optional variables at their tops, and the author cannot move that. `NODE_ENV` describes the build itself. */
+function noteEarlyRead(name: string): void {
+  const problem = `process.env.${name} is read while the component is built, and has no value yet: read it in a function`;
+  const isOwnCall = Reflect.get(globalThis, Symbol.for("bellwether.isOwnCall")) as (() => boolean) | undefined;
+  if (name !== "NODE_ENV" && isOwnCall?.()) throw invalid(problem);
+  // The build shows only the standard output.
+  if (!readEarly.has(name)) console.log(`warning: ${problem}`);
+  readEarly.add(name);
 }
 
 function environment(): Map<string, string> {

@@ -4,6 +4,7 @@ import { decode, encodeContent, encodeValue, hasExactForm } from "../../src/cbor
 import type { ExecutionContext, Handler, Settings } from "../../src/http";
 import { Cache, setting, withLock } from "../../src/index";
 import { equal } from "../assert";
+import { variable } from "../build/node_modules/early/variable.js";
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
 import { perform } from "../parity/call";
 import { DIFFERENT_CALLS } from "../parity/differences";
@@ -17,7 +18,7 @@ const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...UPDATE_CASES, ...UPDATE_OUTAGE
 const counters = new Cache<number>("counters");
 let requests = 0;
 
-const atBuild = [process.env.EARLY, outcomeOf(() => setting("EARLY", "fallback"))];
+const atBuild = [variable, outcomeOf(() => setting("EARLY", "fallback")), outcomeOf(() => String(process.env.OWN))];
 
 function outcomeOf(read: () => string): string {
   try {

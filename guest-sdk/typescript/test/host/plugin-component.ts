@@ -1,6 +1,7 @@
 // The component for `plugin.wit`, in which the build finds no use of wasi:http.
 
 import { withErrorText } from "../../src/exports";
+import { number } from "../build/node_modules/early/random.js";
 import given from "../build/plugin/given.json";
 import { perform, utf8 } from "../parity/call";
 import { CRYPTO_CALLS, ECDSA, RSA } from "../parity/crypto";
@@ -15,9 +16,9 @@ const signed = async (algorithm: Algorithm, key: CryptoKey) => [...new Uint8Arra
 const { random } = Math;
 const early = {
   time: Date.now(),
-  number: random(),
+  number,
   errors: await Promise.all(
-    [async () => crypto.getRandomValues(new Uint8Array(1)), async () => crypto.randomUUID()].map((draw) => draw().catch(String)),
+    [async () => crypto.getRandomValues(new Uint8Array(1)), async () => crypto.randomUUID(), async () => random()].map((draw) => draw().catch(String)),
   ),
   // A generator that this has seeded must not be a part of the component.
   ec: await signed(ECDSA, ecKey),

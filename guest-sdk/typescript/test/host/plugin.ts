@@ -65,10 +65,10 @@ test("two instances", async (t) => {
   await t.test(HOST_DIFFERENCES.earlyValues, () => {
     assert.deepEqual(first.early, second.early);
     assert.ok(first.early.number > 0 && first.early.number < 1 && first.early.time > performance.timeOrigin);
-    assert.match(built, /warning: Math\.random\(\).*plugin-component\.ts:\d/);
+    assert.match(built, /warning: Math\.random\(\).*early\/random\.js:\d/);
   });
   await t.test(HOST_DIFFERENCES.earlySecrets, () =>
-    assert.match(first.early.errors.join(), /getRandomValues is called while.*randomUUID is called while/),
+    assert.match(first.early.errors.join(), /getRandomValues is called while.*randomUUID is called while.*Math\.random is called while/),
   );
 });
 

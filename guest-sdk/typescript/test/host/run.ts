@@ -253,6 +253,7 @@ test("settings arrive, or an error says why not", async () => {
   assert.deepEqual([currency, both, absent.slice(1)], [["NOK", "NOK", "NOK"], ["config", "config", "env"], [null, null]]);
   assert.match(absent[0], /InvalidError: .*`config` in the guest's table.*all guests with `--config-value ABSENT=VALUE` or `--env ABSENT=VALUE`/);
   assert.match(early[1], /InvalidError: .*EARLY is read while the component is built/);
+  assert.match(early[2], /InvalidError: .*process\.env\.OWN is read while the component is built/);
   assert.match(built, /warning: process\.env\.EARLY/);
   await logged(/process\.env\.EARLY was read while the component was built/);
 });

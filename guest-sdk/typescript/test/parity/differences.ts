@@ -169,8 +169,8 @@ export const DIFFERENT_CALLS: Calls = Object.fromEntries(
 /** The rows that need a build or a host. Each is the name of a test in `host`. */
 export const HOST_DIFFERENCES = {
   rejection: "A rejected promise that nobody awaits is not reported.",
-  earlyValues: "At the top of a module, `Date.now()` and `Math.random()` give all instances the value of the build. `Math.random()` warns.",
-  earlySecrets: "At the top of a module, `crypto.getRandomValues` and `crypto.randomUUID` throw.",
+  earlyValues: "At the top of a module, `Date.now()` gives all instances the time of the build. In a package, `Math.random()` gives them one number, and warns.",
+  earlySecrets: "At the top of a module, `crypto.getRandomValues`, `crypto.randomUUID` and your own call of `Math.random()` throw.",
   allowedHosts: "`fetch` reaches only the hosts of `--allow`.",
   noHttp: "With `optionalHttp`, a `fetch` that the code never names throws a `TypeError`.",
 };
