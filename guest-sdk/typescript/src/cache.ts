@@ -39,11 +39,15 @@ export interface CacheOptions<T = unknown> {
    * of a class as its properties, from which it can make an instance again.
    */
   parse?: (value: unknown) => T;
-  /** Stores every value in the plain form, and accepts what that changes: an instance of a class becomes its properties, on a miss too. */
+  /**
+   * Stores every value in the plain form, and accepts what that changes: a `Map` becomes an object, and an instance of a class its
+   * properties, on a miss too. Without this option, such a change is an `EncodeError`.
+   */
   plain?: boolean;
   /**
    * For stored data that `parse` replaces, as with a fallback, and that the function of an update does not change. `true` keeps the stored
-   * data, and `false` stores the replacement. Without this option, the update stores the replacement and warns.
+   * data, and `false` stores the replacement. Without this option, the update throws `EncodeError`. `false` also drops the fields that
+   * `parse` reads and does not return.
    */
   keepStored?: boolean;
 }
@@ -155,6 +159,7 @@ export class Cache<T = unknown> {
     return this.#get<V>(keys, options);
   }
 
+  /** Stores a value. One that would come back changed is an `EncodeError`. */
   async set(key: string, value: T, options: WriteOptions = {}): Promise<void> {
     this.#set([[key, value]], options);
   }
@@ -168,8 +173,8 @@ export class Cache<T = unknown> {
    * Changes a value without losing the update of another caller, and returns what `compute` returned last. `compute` gets the value or
    * `undefined`, and returns the new value, `KEEP` or `DELETE`. It runs again if the entry has changed meanwhile, and cannot be async.
    * The entry keeps its expiry and tags, unless the options have others. This cache then reads the value as after a `set`. Fields that
-   * `parse` ignores stay, and unchanged data keeps its stored form. A result that cannot be read back is an `EncodeError`, and one whose
-   * data `parse` changes is returned with that change.
+   * `parse` ignores stay, and unchanged data keeps its stored form. An update that would lose stored data, or whose result cannot be read
+   * back, is an `EncodeError`. A result whose data `parse` changes is returned with that change.
    */
   async update<R extends Change<T>>(key: string, compute: (value: T | undefined) => R, options: ResultOptions<T> = {}): Promise<R> {
     const { content, tags, expire, guard, replace } = options;
@@ -195,10 +200,7 @@ export class Cache<T = unknown> {
 
   /** Stores a value if the entry is missing, and returns whether it did. */
   async setIfAbsent(key: string, value: T, options: WriteOptions = {}): Promise<boolean> {
-    const encoded = this.#values.writeGiven(value);
-    const isStored = this.#target(key, options).apply({ tag: "set-if-absent", val: encoded.cbor }).tag === "done";
-    if (isStored) this.#values.warnOf(encoded);
-    return isStored;
+    return this.#target(key, options).apply({ tag: "set-if-absent", val: this.#values.writeGiven(value) }).tag === "done";
   }
 
   async exists(key: string, options?: EntryOptions): Promise<boolean> {
@@ -240,10 +242,9 @@ export class Cache<T = unknown> {
   }
 
   #set(entries: Iterable<readonly [string, T]>, options: WriteOptions): void {
-    const encoded = Array.from(entries, ([key, value]) => ({ key: checkText(key, "key"), ...this.#values.writeGiven(value) }));
+    const encoded = Array.from(entries, ([key, value]): [string, Uint8Array] => [checkText(key, "key"), this.#values.writeGiven(value)]);
     const given = { content: contentOf(options), expire: expireOf(options), tags: checkTexts(options.tags, "tag") };
-    this.#call((cache) => cache.set(encoded.map(({ key, cbor }) => [key, cbor]), given));
-    for (const value of encoded) this.#values.warnOf(value);
+    this.#call((cache) => cache.set(encoded, given));
   }
 
   #ttl(key: string, options: EntryOptions | undefined): Ttl {

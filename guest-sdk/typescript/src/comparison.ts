@@ -2,7 +2,6 @@
 
 import { Float, Tagged, ownBytes } from "./cbor";
 import { isSameBytes } from "./cbor-items";
-import { crc32 } from "./crc32";
 import { isAnnotation, privateReaders } from "./private-fields";
 import { sharedTagOf } from "./shared-tags";
 import { isWellFormed } from "./text";
@@ -61,7 +60,7 @@ export function isSameData(first: unknown, second: unknown): boolean {
 }
 
 /**
- * The first thing in which `read` contradicts `given`: other data, or one class of the program for another. A type that has become its plain
+ * How `read` contradicts `given`: with one class of the program for another, or else with other data. A type that has become its plain
  * form is no conflict. Nor is a property that only one of them has, because `parse` decides that.
  */
 export function conflictOf(given: unknown, read: unknown): "data" | "class" | undefined {
@@ -80,6 +79,7 @@ export function conflictOf(given: unknown, read: unknown): "data" | "class" | un
 function conflictOfParts(a: Parts, b: Parts, needsAll: boolean): "data" | "class" | undefined {
   if (Array.isArray(a) ? !Array.isArray(b) || a.length !== b.length : Array.isArray(b)) return "data";
   const keys = Object.keys(a);
+  let found: "data" | undefined;
   for (let at = 0; at < keys.length; at++) {
     const key = keys[at] as string;
     const part = a[key];
@@ -88,9 +88,10 @@ function conflictOfParts(a: Parts, b: Parts, needsAll: boolean): "data" | "class
     // This spares most leaves a call. Zero is left out because it equals -0.
     if (part === other && typeof part !== "object" && part !== 0) continue;
     const conflict = conflictOf(part, other);
-    if (conflict !== undefined) return conflict;
+    if (conflict === "class") return conflict;
+    found ??= conflict;
   }
-  return undefined;
+  return found;
 }
 
 /** Whether `read` has all that a form can lose of `given`. It may lack ordinary properties or have other data, because `parse` decides that. */
@@ -115,19 +116,6 @@ export function keepsTypes(given: unknown, read: unknown): boolean {
     if (typeof key !== "string" || !isWellFormed(key) || !Object.prototype.propertyIsEnumerable.call(given, key)) return false;
     return Array.isArray(given) ? /^\d+$/.test(key) : !(given instanceof Map || given instanceof Set || given instanceof Date);
   });
-}
-
-/** The type and the checksum of each. */
-export function typedArraysOf(value: unknown, seen = new Set<object>()): string[] {
-  if (typeof value !== "object" || value === null || seen.has(value)) return [];
-  seen.add(value);
-  if (ArrayBuffer.isView(value)) {
-    const type = Object.prototype.toString.call(value);
-    // These hold bytes, which every form keeps.
-    return /Uint8|DataView/.test(type) ? [] : [`${type} ${crc32(ownBytes(value))}`];
-  }
-  const parts: unknown[] = value instanceof Map || value instanceof Set ? [...value] : Object.values(value);
-  return parts.flatMap((part) => typedArraysOf(part, seen));
 }
 
 /** A `Tagged` itself, or the one from which a date or a set was read. */

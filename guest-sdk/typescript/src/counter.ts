@@ -15,7 +15,7 @@ export function increment(target: Target, by: number | bigint, form: () => Value
   const applied = by >= 0 || passesNegatives ? target.apply({ tag: "increment", val: BigInt(by) }) : undefined;
   const sum = applied?.tag === "sum" ? applied.val : commitSum(target, by, form);
   if (typeof by === "bigint") return sum;
-  return isSafe(sum) ? Number(sum) : refuseUnsafe(sum, !takeBack(target, BigInt(by), form));
+  return isSafe(sum) ? Number(sum) : refuseUnsafe(!takeBack(target, BigInt(by), form));
 }
 
 /** For bindings that cannot pass a negative `s64`. A commit of the sum has the same effect as an increment. */
@@ -23,7 +23,7 @@ function commitSum(target: Target, by: number | bigint, form: () => ValueForm): 
   const { sum } = commit(target, (stored): Step & { sum: bigint } => {
     // Checked before the write, so that the error changes nothing. What is no counter is refused later.
     const count = typeof by === "number" && stored !== undefined ? countOf(stored, form) : undefined;
-    if (count !== undefined && !isSafe(count + BigInt(by))) refuseUnsafe(count + BigInt(by), false);
+    if (count !== undefined && !isSafe(count + BigInt(by))) refuseUnsafe(false);
     const { sum, cbor } = call(() => add(stored, BigInt(by), form()));
     return { sum, change: { tag: "set", val: cbor }, options: stored && { tags: target.options.tags } };
   });
@@ -51,7 +51,7 @@ export function add(stored: Uint8Array | undefined, by: bigint, form: ValueForm)
   const count = stored === undefined ? 0n : countOf(stored, () => form);
   if (count === undefined) fail(failure("invalid", "the value is no integer of 64 bits with sign: delete it, or give the counter another key"));
   const sum = count + by;
-  if (!isCount(sum)) fail(failure("invalid", `the sum ${sum} does not fit into 64 bits with sign: reset the counter`));
+  if (!isCount(sum)) fail(failure("invalid", "the sum does not fit into 64 bits with sign: reset the counter"));
   return { sum, cbor: encodeItem(form === "bytes" ? new TextEncoder().encode(String(sum)) : sum) };
 }
 
@@ -79,6 +79,6 @@ function isSafe(sum: bigint): boolean {
   return Number.isSafeInteger(Number(sum));
 }
 
-function refuseUnsafe(sum: bigint, mayHaveHappened: boolean): never {
-  throw Object.assign(invalid(`the sum ${sum} is no safe integer: give \`by\` as a bigint, such as \`1n\``), { mayHaveHappened });
+function refuseUnsafe(mayHaveHappened: boolean): never {
+  throw Object.assign(invalid("the sum is no safe integer: give `by` as a bigint, such as `1n`"), { mayHaveHappened });
 }

@@ -6,7 +6,7 @@ import { EncodeError } from "./errors";
 import { hasPrivateFields, isAnnotation, privateReaders } from "./private-fields";
 import { OBJECT_TAG } from "./python-form";
 import { sharedTagOf, textOfDate, timeOfText } from "./shared-tags";
-import { textOf } from "./text";
+import { placeOf, textOf } from "./text";
 
 /**
  * What is encoded:
@@ -19,14 +19,10 @@ type Purpose = "plain" | "exact" | "content" | "item";
 
 export interface Encoded {
   cbor: Uint8Array;
-  /** The first place at which decoding gives something else, with the remedy. */
+  /** The first place that no form keeps, or else the first that this form changes, with the remedy. */
   change: string | undefined;
-  /** The first instance whose data is in private fields, with the remedy. */
-  hiddenData: string | undefined;
-  /** The first typed array whose numbers have become bytes, with the remedy. */
-  lostNumbers: string | undefined;
-  /** Whether a `Tagged` of a date, a set or a large integer is in the exact form, from which it is read as only that type. */
-  losesTagged: boolean;
+  /** Whether the numbers of a typed array have become bytes. */
+  losesNumbers: boolean;
   /** The first large integer, or date or set that the program has made. The readers of a plain entry may not expect its tag. */
   ownTag: string | undefined;
   /** Whether it has a date or a set that was read from the plain form, so that its readers know such tags. */
@@ -74,9 +70,7 @@ interface Pair {
 class Encoder {
   readonly notes: Omit<Encoded, "cbor"> = {
     change: undefined,
-    hiddenData: undefined,
-    lostNumbers: undefined,
-    losesTagged: false,
+    losesNumbers: false,
     ownTag: undefined,
     hasSharedTag: false,
     isPlainData: true,
@@ -85,6 +79,7 @@ class Encoder {
   readonly #dates: DateTexts | undefined;
   /** The prototype whose source was searched last. Rows tend to have one class. */
   #searched: unknown;
+  #hasLoss = false;
   readonly #writer: Writer;
   /** The innermost object around the present item. */
   #place: Place | undefined;
@@ -160,9 +155,7 @@ class Encoder {
   #instance(value: object, className: string, what: string, depth: number): void {
     if (this.#purpose !== "content") {
       if (this.#searched !== Object.getPrototypeOf(value) && privateReaders(value).length > 0) {
-        const loss: [string, string] = [`${what}, whose private fields would be lost`, "give all its data as a plain object"];
-        this.notes.hiddenData ??= this.#describe(...loss);
-        this.#lose(...loss);
+        this.#lose(`${what}, whose private fields would be lost`, "give all its data as a plain object");
       }
       this.#searched = Object.getPrototypeOf(value);
       this.#lose(`${what}, which is read as a plain object`, RESTORE);
@@ -184,7 +177,7 @@ class Encoder {
       if (tag === undefined) this.#refuse(what, "convert it to plain data");
       // The same bytes are other numbers in another type, and so other content.
       const hasTag = this.#purpose === "content" || this.#isKept(`of the type ${type}`, "a Uint8Array");
-      if (!hasTag && type !== "Uint8ClampedArray") this.notes.lostNumbers ??= this.#describe(`of the type ${type}, which is read as a Uint8Array`, RESTORE);
+      if (!hasTag && type !== "Uint8ClampedArray") this.notes.losesNumbers = true;
       return hasTag ? this.#tagged(tag, ownBytes(value), depth) : this.#writer.bytes(ownBytes(value));
     }
     if (!["ArrayBuffer", "Date", "Map", "Set"].includes(type)) this.#refuse(what, "convert it to plain data");
@@ -251,7 +244,8 @@ class Encoder {
     const pairs: Pair[] = [];
     let count = 0;
     for (const [key, value] of map) {
-      place.key = key;
+      // A number is data here, and no index.
+      place.key = typeof key === "string" ? key : undefined;
       count++;
       if (this.#purpose === "content") {
         pairs.push(this.#pair(key, value, inner));
@@ -296,7 +290,6 @@ class Encoder {
     if (isOfType && this.#purpose === "exact") {
       const loss: [string, string] = [`a Tagged with the tag ${tag}, which is read as another type`, "give that type"];
       if (!SHARED_TAGS.includes(tag)) this.#refuse(...loss);
-      this.notes.losesTagged = true;
       this.#lose(...loss);
     }
     return this.#tagged(tag, value, depth);
@@ -386,7 +379,8 @@ class Encoder {
   /** Notes what no form keeps. Two contents could differ in just that. */
   #lose(what: string, remedy: string): void {
     if (this.#purpose === "content") this.#refuse(what, remedy);
-    this.notes.change ??= this.#describe(what, remedy);
+    if (!this.#hasLoss) this.notes.change = this.#describe(what, remedy);
+    this.#hasLoss = true;
   }
 
   #refuse(what: string, remedy: string): never {
@@ -394,8 +388,8 @@ class Encoder {
   }
 
   #describe(what: string, remedy: string): string {
-    const steps = pathTo(this.#place).map(({ key }) => (typeof key === "string" ? `.${key}` : `[${typeof key === "number" ? key : "…"}]`));
-    return `\`${this.#purpose === "content" ? "content" : "value"}${steps.join("")}\` is ${what}: ${remedy}`;
+    const steps = pathTo(this.#place).map(({ key }) => key);
+    return `\`${placeOf(this.#purpose === "content" ? "content" : "value", steps)}\` is ${what}: ${remedy}`;
   }
 }
 

@@ -260,7 +260,7 @@ function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[]
   // The host does not know what a serializer of the platform's own can store.
   const exact = unfit.filter(({ written }) => written?.isExact);
   const plain = exact.map((first) => ({ ...first, first }));
-  fill(plain, (value) => request.values.writePlain(value), terms);
+  fill(plain, (value) => request.values.withoutExactForm().writeComputed(value), terms);
   for (const { first, written, refusal, flight } of plain) {
     // An expiry that the host refuses fails both forms. The waiters then get the exact one.
     if (refusal === undefined || first.isStageError) [first.written, first.refusal] = [written, refusal];
@@ -268,11 +268,8 @@ function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[]
   }
   const refusal = fills.find(({ refusal }) => refusal !== undefined)?.refusal;
   if (refusal !== undefined) console.warn(`the cache ${JSON.stringify(request.cache)} cannot store a value, so each call computes it: ${refusal}`);
-  return fills.map(({ flight, computed, written, refusal }) => {
-    if (written !== undefined && (refusal === undefined || written.change === undefined)) {
-      request.values.warnOf(written);
-      return written.value;
-    }
+  return fills.map(({ flight, computed, written }) => {
+    if (written !== undefined) return written.value;
     // There will be no hit, so nobody has to get a changed value.
     flight.shared = undefined;
     return computed;

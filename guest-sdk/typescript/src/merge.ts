@@ -2,14 +2,15 @@
 
 import { TAG, decode } from "./cbor";
 import { type Item, MAJOR, headOf, isSameBytes, joinBytes, splitItem } from "./cbor-items";
-import { indicesOf } from "./migration/data";
 import type { Edits } from "./migration/edits";
-import { type Fields, type Path, fieldsOf, idOf } from "./paths";
+import { type Fields, type Path, fieldsOf, idOf, itemsOf } from "./paths";
+import { type Unseen, hasConvertedKey, lacksItems, placesOf, sourcesOf, unseen, unseenOfConverted } from "./unseen";
 
 /** An item that is written whole, and the stored one whose place it takes. */
 export interface Replacement {
   item: Item;
   old: Item | undefined;
+  path: Path;
 }
 
 export interface Merged {
@@ -18,7 +19,7 @@ export interface Merged {
   /** The stored data that only `parse` has replaced or discarded. */
   replaced: Path[];
   /** The stored data that the reader has not seen, and that has no certain place in the result. */
-  lost: Path[];
+  lost: Unseen[];
 }
 
 /**
@@ -29,31 +30,16 @@ export function merge(stored: Uint8Array, before: Uint8Array, after: Uint8Array,
   const merger = new Merger(keeps);
   merger.item(splitItem(stored), splitItem(before), splitItem(after), edits, undefined);
   const { chunks, replacements, replaced, lost } = merger;
-  return { cbor: joinBytes(chunks), replacements, replaced, lost };
-}
-
-/** The stored data that a reader has not seen, because `parse` has ignored or replaced it. */
-export function unseen(stored: Item | undefined, before: Item | undefined, edits: Edits | undefined, path?: Path): Path[] {
-  if (stored === undefined || before === undefined || isSameBytes(stored.bytes, before.bytes)) return [];
-  if (stored.major === MAJOR.list && before.major === MAJOR.list) {
-    const sources = sourcesOf(stored.parts, before.parts, edits);
-    if (edits && lacksItems(stored.parts, before.parts, sources)) return [path];
-    return before.parts.flatMap((item, step) => unseen(sources[step], item, edits?.parts?.get(step), { parent: path, step }));
-  }
-  const [kept, old] = [fieldsOf(stored), fieldsOf(before)];
-  if (!kept || !old || hasConvertedKey(kept, old)) return edits ? [path] : [];
-  return [...kept].flatMap(([id, { key, value }]) => {
-    const [name, inner] = [edits && decode(key.bytes), { parent: path, step: key }];
-    if (old.has(id)) return unseen(value, old.get(id)?.value, edits?.parts?.get(name), inner);
-    return edits?.dropped?.get(name) === "used" ? [] : [inner];
-  });
+  return { cbor: joinBytes(chunks), replacements, replaced, lost: lost.concat(merger.moved()) };
 }
 
 class Merger {
   readonly chunks: Uint8Array[] = [];
   readonly replacements: Replacement[] = [];
   readonly replaced: Path[] = [];
-  readonly lost: Path[] = [];
+  readonly lost: Unseen[] = [];
+  /** The parts that the function has taken out of their places. */
+  readonly #removed: Parameters<typeof unseen>[] = [];
   readonly #keeps: ((path: Path) => boolean) | undefined;
 
   constructor(keeps: ((path: Path) => boolean) | undefined) {
@@ -61,16 +47,43 @@ class Merger {
   }
 
   item(stored: Item | undefined, before: Item | undefined, after: Item, edits: Edits | undefined, path: Path): void {
-    if (stored === undefined || before === undefined) return this.#replace(after, stored);
+    if (stored === undefined || before === undefined) return this.#replace(after, stored, path);
     if (isUnchanged(before, after, edits)) return void this.chunks.push(stored.bytes);
-    if ([stored, before, after].every(({ major }) => major === MAJOR.list)) return this.#list(stored, before, after, edits, path);
+    const hasTag = (before.major === after.major ? stored : after).major === MAJOR.tag;
+    const [sources, oldItems, items] = [itemsOf(stored), itemsOf(before), itemsOf(after)];
+    if (sources && oldItems && items) {
+      if (edits && lacksItems(sources, oldItems, edits)) {
+        if (!isSameBytes(before.bytes, after.bytes)) this.lost.push({ path, isReplaced: true });
+        else if (this.#stays(path)) return void this.chunks.push(stored.bytes);
+      }
+      if (hasTag) this.chunks.push(headOf(MAJOR.tag, TAG.set));
+      return this.#list(sourcesOf(sources, oldItems, edits), oldItems, items, edits, path);
+    }
     const [kept, old, fields] = [fieldsOf(stored), fieldsOf(before), fieldsOf(after)];
     if (!kept || !old || !fields || (edits && !edits.dropped) || hasConvertedKey(kept, old)) {
-      const isByParse = isSameBytes(before.bytes, after.bytes) && !isSameBytes(stored.bytes, after.bytes);
-      return isByParse && this.#stays(path) ? void this.chunks.push(stored.bytes) : this.#replace(after, stored);
+      if (isSameBytes(before.bytes, after.bytes)) {
+        if (!isSameBytes(stored.bytes, after.bytes) && this.#stays(path)) return void this.chunks.push(stored.bytes);
+      } else if (kept && old && fields) {
+        for (const lost of unseenOfConverted(kept, old, fields, path)) this.lost.push(lost);
+      } else {
+        this.#removed.push([stored, before, edits, path]);
+      }
+      return this.#replace(after, stored, path);
     }
-    if ((before.major === after.major ? stored : after).major === MAJOR.tag) this.chunks.push(headOf(MAJOR.tag, TAG.map));
+    if (hasTag) this.chunks.push(headOf(MAJOR.tag, TAG.map));
     this.#map(kept, old, fields, edits, path);
+  }
+
+  /** The unseen data of the removed records and lists that the result has at another place. */
+  moved(): Unseen[] {
+    const wanted = new Map<string, Unseen[]>();
+    for (const part of this.replacements.length > 0 ? this.#removed : []) {
+      const [, before] = part;
+      const lost = before !== undefined && before.parts.length > 0 ? unseen(...part) : [];
+      if (before !== undefined && lost.length > 0) wanted.set(idOf(before), lost);
+    }
+    const search = (item: Item): Unseen[] => (item.parts.length === 0 ? [] : (wanted.get(idOf(item)) ?? item.parts.flatMap(search)));
+    return wanted.size === 0 ? [] : this.replacements.flatMap(({ item }) => search(item));
   }
 
   #map(stored: Fields, before: Fields, after: Fields, edits: Edits | undefined, parent: Path): void {
@@ -86,42 +99,44 @@ class Merger {
       if (field === undefined) this.chunks.push(value.bytes);
       else this.item(stored.get(id)?.value, before.get(id)?.value, field, edits?.parts?.get(decode(key.bytes)), { parent, step: key });
     }
+    for (const [id, { key, value }] of before) {
+      if (!after.has(id)) this.#removed.push([stored.get(id)?.value, value, edits?.parts?.get(decode(key.bytes)), { parent, step: key }]);
+    }
   }
 
-  #list(stored: Item, before: Item, after: Item, edits: Edits | undefined, parent: Path): void {
-    const sources = sourcesOf(stored.parts, before.parts, edits);
-    if (edits && lacksItems(stored.parts, before.parts, sources)) {
-      if (!isSameBytes(before.bytes, after.bytes)) this.lost.push(parent);
-      else if (this.#stays(parent)) return void this.chunks.push(stored.bytes);
-    }
-    const [known, places] = [placesOf(before.parts), new Map<number, number | undefined>()];
-    for (const [id, now] of placesOf(after.parts)) {
+  /** `sources` has the stored item for each that was read. */
+  #list(sources: (Item | undefined)[], before: Item[], after: Item[], edits: Edits | undefined, parent: Path): void {
+    const [known, places] = [placesOf(before), new Map<number, number | undefined>()];
+    for (const [id, now] of placesOf(after)) {
       const old = known.get(id) ?? [];
       // Of items that look the same to the reader, nothing tells which one the function has removed.
       const isUnclear = now.length < old.length && placesOf(old.flatMap((at) => sources[at] ?? [])).size > 1;
       if (!isUnclear) now.forEach((at, rank) => places.set(at, old[rank]));
     }
-    this.chunks.push(headOf(MAJOR.list, after.parts.length));
-    for (const [step, item] of after.parts.entries()) {
+    this.chunks.push(headOf(MAJOR.list, after.length));
+    for (const [step, item] of after.entries()) {
       const place = places.get(step) ?? -1;
       const [source, inner] = [sources[place], edits?.parts?.get(place)];
       // `parse` has only moved the stored item, as by sorting the list.
-      if (source && inner && !inner.parts && known.has(idOf(source))) this.#replace(item, source);
-      else this.item(source, before.parts[place], item, inner, { parent, step });
+      if (source && inner && !inner.parts && known.has(idOf(source))) this.#replace(item, source, { parent, step });
+      else this.item(source, before[place], item, inner, { parent, step });
     }
     // A new item may be a changed one, which is written whole.
-    if (after.parts.every((_, at) => places.get(at) !== undefined)) return;
+    const hasNew = after.some((_, at) => places.get(at) === undefined);
     const taken = new Set(places.values());
-    for (const [step, item] of before.parts.entries()) {
-      if (!taken.has(step)) unseen(sources[step], item, edits?.parts?.get(step), { parent, step }).forEach((path) => this.lost.push(path));
+    for (const [step, item] of before.entries()) {
+      if (taken.has(step)) continue;
+      const part: Parameters<typeof unseen> = [sources[step], item, edits?.parts?.get(step), { parent, step }];
+      if (hasNew) unseen(...part).forEach((lost) => this.lost.push(lost));
+      else this.#removed.push(part);
     }
   }
 
   /** For a stored field that neither the reader nor the result has. */
   #keepsField(key: Item, edits: Edits | undefined, parent: Path): boolean {
     const why = edits?.dropped?.get(decode(key.bytes));
-    if (why === "unclear") this.lost.push({ parent, step: key });
-    return why === "discarded" ? this.#stays({ parent, step: key }) : why === undefined;
+    if (why === "unclear") this.lost.push({ path: { parent, step: key }, isReplaced: false });
+    return why === undefined;
   }
 
   /** For stored data that `parse` has replaced, and the function has not changed. */
@@ -131,38 +146,13 @@ class Merger {
     return false;
   }
 
-  #replace(item: Item, old: Item | undefined): void {
+  #replace(item: Item, old: Item | undefined, path: Path): void {
     this.chunks.push(item.bytes);
-    this.replacements.push({ item, old });
+    this.replacements.push({ item, old, path });
   }
-}
-
-/** For each item that was read, the stored one. */
-function sourcesOf(stored: Item[], before: Item[], edits: Edits | undefined): (Item | undefined)[] {
-  return edits?.origins?.map((from) => stored[from ?? -1]) ?? (stored.length === before.length ? stored : []);
-}
-
-/** Whether `parse` has left out a stored item, or changed it beyond recognition. */
-function lacksItems(stored: Item[], before: Item[], sources: (Item | undefined)[]): boolean {
-  const found = new Set(sources);
-  const others = stored.filter((item) => !found.has(item));
-  const known = others.length > 0 ? placesOf(before) : undefined;
-  return others.some((item) => !known?.has(idOf(item)));
 }
 
 /** Whether neither `parse` nor the function has changed it. */
 function isUnchanged(before: Item | undefined, after: Item, edits: Edits | undefined): boolean {
   return edits === undefined && before !== undefined && isSameBytes(before.bytes, after.bytes);
-}
-
-/** The indices of equal items. */
-function placesOf(items: Item[]): Map<string, number[]> {
-  return indicesOf(items.map(idOf));
-}
-
-/** Whether a key was read as another one, such as 1.0 or "1" as 1. The merged map would have both. */
-function hasConvertedKey(stored: Fields, before: Fields): boolean {
-  const lacking = (a: Fields, b: Fields) => [...a].flatMap(([id, { key }]) => (b.has(id) ? [] : [key]));
-  const made = lacking(before, stored);
-  return made.length > 0 && [...made, ...lacking(stored, before)].some(({ major }) => major !== MAJOR.text);
 }

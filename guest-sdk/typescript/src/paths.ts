@@ -2,14 +2,12 @@
 
 import { TAG, decode } from "./cbor";
 import { type Item, MAJOR, charactersOf, isSameBytes } from "./cbor-items";
+import { nameOf } from "./text";
 
 /** `undefined` is the whole value. A step is the key of a field, or the index of an item. */
 export type Path = { parent: Path; step: Item | number } | undefined;
 
 export type Fields = Map<string, { key: Item; value: Item }>;
-
-/** A key with more digits or other characters is likely to be data, such as an address or a token. */
-const NAME = /^(?!(.*\d){3})[a-z_$][\w$-]{0,39}$/i;
 
 /** `undefined` if it is no map, or has a key twice. */
 export function fieldsOf(item: Item): Fields | undefined {
@@ -21,6 +19,12 @@ export function fieldsOf(item: Item): Fields | undefined {
     if (at % 2 === 0 && value !== undefined) fields.set(idOf(key), { key, value });
   });
   return 2 * fields.size === map.parts.length ? fields : undefined;
+}
+
+/** The items of a list or a set. */
+export function itemsOf(item: Item): Item[] | undefined {
+  const list = item.major === MAJOR.tag && item.argument === TAG.set ? item.parts[0] : item;
+  return list?.major === MAJOR.list ? list.parts : undefined;
 }
 
 /** A text that only equal items share. The length of a stored text need not have its shortest form. */
@@ -44,7 +48,7 @@ export function textOfPath(path: Path): string {
   const { parent, step } = path;
   if (typeof step === "number") return `${textOfPath(parent)}[]`;
   const key = step.major === MAJOR.text ? String(decode(step.bytes)) : "";
-  return `${textOfPath(parent)}${parent ? "." : ""}${NAME.test(key) ? key : "*"}`;
+  return `${textOfPath(parent)}${parent ? "." : ""}${nameOf(key)}`;
 }
 
 /** The innermost parts of `item` that agree with none of the `others`. The order of fields does not count. */

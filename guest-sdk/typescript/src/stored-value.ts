@@ -1,17 +1,19 @@
 // The value that an update replaces. Its reader gets what a `set` of the result would give it.
 //
-// Beyond that, the fields that `parse` ignores stay, and so does the stored form of unchanged data.
+// Beyond that, the fields that `parse` ignores stay, and so does the stored form of unchanged data. Where stored data cannot stay, the update
+// fails.
 
 import { orUndefined } from "./calls";
 import { type DateTexts, EXACT, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, ownBytes, plainFormOf } from "./cbor";
 import { type Item, MAJOR, isInteger, isSameBytes, joinBytes, splitItem } from "./cbor-items";
-import { isSame, isSameReading } from "./comparison";
-import { type Merged, type Replacement, merge, unseen } from "./merge";
+import { isSame, isSameReading, keepsTypes } from "./comparison";
+import { type Merged, type Replacement, merge } from "./merge";
 import { type Edits, editsOf } from "./migration/edits";
 import { keeping } from "./migration/kept";
 import { type Path, differences, idOfPath } from "./paths";
 import { PYTHON_EXACT } from "./python-form";
-import type { Findings } from "./update-warnings";
+import { type Unseen, unseen } from "./unseen";
+import { type Losses, refuseLosses, textOfPaths } from "./update-losses";
 import type { Values, Written } from "./values";
 
 /** A value in both forms. It can lack either. */
@@ -33,11 +35,6 @@ interface Candidate {
   fits: (merged: Merged) => boolean;
 }
 
-/** What an update stores, and what its author has to know about that. */
-export interface Updated<T> extends Written<T> {
-  findings: Findings;
-}
-
 const NO_MARK = new Uint8Array();
 
 export class StoredValue<T> {
@@ -57,17 +54,19 @@ export class StoredValue<T> {
     this.#before = this.#cbor && this.#formsOf(this.value);
   }
 
-  /** What to store for a result of the function. Throws if no form gives that back. */
-  replace(result: unknown): Updated<T> {
+  /** What to store for a result of the function. Throws if no form gives that back, or if stored data would be lost. */
+  replace(result: unknown): Written<T> {
     // Encoded first, because `parse` may get the result and change it in place.
     const forms = this.#formsOf(result);
-    const [written, findings] = this.#write(result, forms);
+    const [written, losses] = this.#write(result, forms);
+    if (written.change !== undefined) this.#values.refuse(written.change);
+    this.#checkPythonForm(written, forms);
     const drifting = this.#values.hasParse && !written.isAsGiven ? this.#drift(written, forms) : [];
-    // A spread would decode a value that is only decoded on demand.
-    return Object.assign(written, { findings: { ...findings, drifting } });
+    refuseLosses(this.#values.cache, { ...losses, drifting });
+    return written;
   }
 
-  #write(result: unknown, forms: Forms): [Written<T>, Findings?] {
+  #write(result: unknown, forms: Forms): [Written<T>, Losses?] {
     const { plain, exact } = forms;
     const write = (encoded?: Encoded) => this.#values.writeUpdated(result, this.#cbor, this.#dates, encoded);
     // A merge can succeed without it, as if `parse` has made a `Date` of a text in JSON.
@@ -87,7 +86,25 @@ export class StoredValue<T> {
     if (last === undefined || !this.#values.hasParse) return [written];
     const [{ stored, before, after, edits }, merged] = last;
     if (isSameBytes(merged.cbor, after)) return this.#withStoredData(written, forms, ...last);
-    return [written, { lost: unseen(splitItem(stored), splitItem(before), edits) }];
+    return [written, { lost: this.#unaccepted(unseen(splitItem(stored), splitItem(before), edits)) }];
+  }
+
+  /** With `keepStored: false`, the data that `parse` has replaced may go. */
+  #unaccepted(lost: Unseen[]): Path[] {
+    return lost.filter(({ isReplaced }) => !isReplaced || this.#values.keepStored !== false).map(({ path }) => path);
+  }
+
+  /** Throws if a value leaves Python's exact form, unless the result has removed all that needs this form. */
+  #checkPythonForm({ cbor }: Written<T>, { plain }: Forms): void {
+    const [entry, before] = [this.#cbor, this.#before?.plain];
+    if (entry === undefined || !hasPythonForm(entry) || hasPythonForm(cbor) || this.#values.isAlwaysPlain) return;
+    const merged = before && plain && merge(entry.subarray(PYTHON_EXACT.length), before.cbor, plain.cbor);
+    const unfit = merged?.replacements.filter((replacement) => !fitsPythonForm(replacement)).map(({ path }) => path) ?? [];
+    if (merged && unfit.length === 0 && isSameBytes(merged.cbor, plain.cbor)) return;
+    this.#values.refuse(
+      `the change at ${textOfPaths(unfit.length > 0 ? unfit : [undefined])} would remove the types of Python from the value, so a Decimal ` +
+        "would become a text, and a tuple a list: let Python's calls name their `type`",
+    );
   }
 
   /** `undefined` if readers would get something else from these bytes than from a `set` of the result. */
@@ -95,6 +112,8 @@ export class StoredValue<T> {
     if (whole !== undefined && isSameBytes(cbor, whole.cbor)) return whole;
     const value = orUndefined(() => this.#values.read(cbor));
     if (value === undefined) return undefined;
+    // The comparison below sees no hidden property and no hole.
+    if (whole === undefined && !this.#values.isAlwaysPlain && !keepsTypes(result, value)) return undefined;
     const [expected, isExact] = [whole === undefined ? result : whole.value, hasExactForm(cbor)];
     const again = () => (whole && orUndefined(() => this.#values.read(whole.cbor))) ?? expected;
     if (isSameReading(expected, value, again)) {
@@ -102,14 +121,15 @@ export class StoredValue<T> {
       const isAsGiven = whole?.isAsGiven && !this.#values.hasParse;
       return { ...(whole ?? { ...plain, change: undefined }), cbor, isExact, value, isAsGiven };
     }
-    // Integers stay plain for `increment` and for other readers. A missing entry is a counter at 0.
+    // Integers stay plain for `increment` and for other readers, so a bigint in their place is a change. A missing entry is a counter at 0.
     return !isExact && isSame(expected, value, this.#cbor ? decode(this.#cbor) : 0) ? { ...plain, cbor, isExact, value } : undefined;
   }
 
   /** Applies the option `keepStored` to a merge. */
-  #withStoredData(written: Written<T>, result: Forms, candidate: Candidate, { replaced, lost }: Merged): [Written<T>, Findings] {
+  #withStoredData(written: Written<T>, result: Forms, candidate: Candidate, { replaced, lost: unplaced }: Merged): [Written<T>, Losses] {
     const { keepStored, hasParse } = this.#values;
     if (!hasParse) return [written, {}];
+    const lost = this.#unaccepted(unplaced);
     if (!keepStored || replaced.length === 0) return [written, { lost, replaced: keepStored === false ? [] : replaced }];
     const { start, stored, before, after, edits, fits } = candidate;
     const usual = this.#formsOf(written.value);
@@ -123,7 +143,7 @@ export class StoredValue<T> {
       return this.#repeatable(differences(itemOf(this.#formsOf(value)), wanted), written.cbor, usual);
     };
     const merged = keeping(replaced, (keeps) => merge(stored, before, after, edits, keeps), misread);
-    return merged ? [kept, { lost: [...merged.lost, ...merged.replaced] }] : [written, { lost: [...lost, ...replaced] }];
+    return merged ? [kept, { lost: [...this.#unaccepted(merged.lost), ...merged.replaced] }] : [written, { lost: [...lost, ...replaced] }];
   }
 
   /** The places at which `parse` changes its own result, for the old value or for the new one. */
@@ -171,7 +191,7 @@ export class StoredValue<T> {
     if (!values.hasParse || stored === undefined || before?.plain === undefined) return undefined;
     const parse = (value: unknown) => orUndefined(() => values.parse(value));
     const copyOf = (plain: Uint8Array, exact?: Uint8Array) => () => decode(exact ? joinBytes([EXACT, exact]) : plain);
-    return editsOf(parse, () => decode(stored), copyOf(before.plain.cbor, before.exact), copyOf(plain, exact));
+    return editsOf(parse, () => decode(stored), copyOf(before.plain.cbor, before.exact), copyOf(plain, exact), values.keepStored !== false);
   }
 
   /** A merge in each form that the entry may have, beginning with its present form. */

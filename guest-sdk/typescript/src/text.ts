@@ -24,6 +24,19 @@ export function shortened(report: string): string {
   return parts.map((part) => new TextDecoder().decode(part)).join(" [...] ");
 }
 
+/** A key with more digits or other characters is likely to be data, such as an address or a token. */
+const NAME = /^(?!(.*\d){3})[a-z_$][\w$-]{0,39}$/i;
+
+/** A key as a message may show it. */
+export function nameOf(key: string): string {
+  return NAME.test(key) ? key : "*";
+}
+
+/** A place for a message, such as `value.rows[0]`. A step is the key of a field, or the index of an item. Any other is not shown. */
+export function placeOf(root: string, steps: unknown[]): string {
+  return root + steps.map((step) => (typeof step === "string" ? `.${nameOf(step)}` : `[${typeof step === "number" ? step : "…"}]`)).join("");
+}
+
 /** Whether UTF-8 can hold the text. Encoders give all halves of surrogate pairs the same bytes. */
 export function isWellFormed(text: string): boolean {
   // Projects check this file against the types of ES2022.

@@ -9,9 +9,8 @@ import { conflictOf } from "./comparison";
 import { EncodeError, StageError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
-import { StoredValue, type Updated } from "./stored-value";
-import { warnOfFindings } from "./update-warnings";
-import type { Values } from "./values";
+import { StoredValue } from "./stored-value";
+import type { Values, Written } from "./values";
 
 /** The function of `update` returns this to leave the entry as it is. */
 export const KEEP: unique symbol = Symbol("KEEP");
@@ -48,8 +47,8 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
   /** The value that the host is given, while it has not asked for another. */
-  let sent: Updated<T> | undefined;
-  const decide = (stored: Uint8Array | undefined, revision: wit.Revision): Step & { result: R; stored?: Uint8Array } => {
+  let sent: Written<T> | undefined;
+  const decide = (stored: Uint8Array | undefined, revision: wit.Revision): Step & { result: R } => {
     sent = undefined;
     const old = new StoredValue(values, stored, replace);
     const result = compute(old.value);
@@ -61,23 +60,16 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
     sent = written;
     // If `parse` changes data, the caller gets what readers get, as from a computation.
     const returned = !written.isAsGiven && conflictOf(result, written.value) ? (written.value as unknown as R) : result;
-    return { result: returned, stored, options, change: { tag: "set", val: written.cbor } };
+    return { result: returned, options, change: { tag: "set", val: written.cbor } };
   };
-  let last: ReturnType<typeof decide>;
   try {
-    last = commit(target, decide);
+    return commit(target, decide).result;
   } catch (error) {
     // The host does not know what a serializer of the platform's own can store.
     if (!(error instanceof StageError) || error.mayHaveHappened || !sent?.isExact || needsTags(sent.value)) throw error;
     values = values.withoutExactForm();
-    last = commit(target, decide);
+    return commit(target, decide).result;
   }
-  if (sent !== undefined) {
-    values.warnOf(sent, replace ? undefined : last.stored);
-    values.warnOfForm(last.result, sent);
-    warnOfFindings(values.cache, sent.findings);
-  }
-  return last.result;
 }
 
 /** Commits a change, and decides again after each conflict. Returns the last decision. The host has the pauses and the deadline. */
@@ -108,6 +100,6 @@ function checkResult(result: unknown, stored: Uint8Array | undefined): void {
     throw invalid("the function of `update` returned a promise: await other work before the call, and give a function that is not async");
   }
   if (isInteger(stored) && Number.isInteger(result) && !Number.isSafeInteger(result)) {
-    throw new EncodeError(`an integer would become the number ${Number(result)}, which may be rounded: return a bigint, or a \`Float\``);
+    throw new EncodeError("an integer would become a number beyond 2^53, which may be rounded: return a bigint, or a `Float`");
   }
 }

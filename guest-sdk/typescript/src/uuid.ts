@@ -28,6 +28,5 @@ export class Uuid extends Tagged {
 function bytesOf(given: string | Uint8Array): Uint8Array {
   if (typeof given === "string" && TEXT.test(given)) return Uint8Array.from(given.match(/\w\w/g) ?? [], (pair) => parseInt(pair, 16));
   if (ArrayBuffer.isView(given) && given.length === 16 && given.byteLength === 16) return Uint8Array.from(given);
-  const shown = JSON.stringify(String(given).slice(0, 64));
-  throw new InvalidError(`invalid: ${shown} is no UUID: give 16 bytes, or a text such as "123e4567-e89b-12d3-a456-426614174000"`);
+  throw new InvalidError(`invalid: the value is no UUID: give 16 bytes, or a text such as "123e4567-e89b-12d3-a456-426614174000"`);
 }

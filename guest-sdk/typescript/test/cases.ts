@@ -59,7 +59,8 @@ export const CASES: Record<string, Case> = {
     const value = { text: "é", big: [2n ** 64n - 1n, -(2n ** 63n)], bytes: Uint8Array.of(1), map: new Map([[1, -0]]), a: new sdk.Tagged(1, 5) };
     await cache.set("value", value);
     await cache.set("null", null);
-    await cache.set("holes", { gone: undefined, list: [undefined] });
+    await cache.set("holes", { gone: undefined, list: [null] });
+    await rejects(cache.set("holes", { list: [undefined] }), sdk.EncodeError, /`value.list\[0\]` is undefined/);
     equal(await cache.getMany(["value", "null", "missing", "holes"]), [value, null, undefined, { list: [null] }]);
     equal(await cache.getOrCompute("null", unexpected), null);
     for (const bad of [undefined, new Date(NaN), new URL("https://example.com")]) await rejects(cache.set("bad", bad), sdk.EncodeError);
@@ -190,12 +191,14 @@ export const CASES: Record<string, Case> = {
     equal([await json.get("json"), await bytes.get("bytes")], [{ list: [1.5, null] }, Uint8Array.of(1)]);
   },
 
-  async "serializer stores the plain form of what it would change, with one warning"(name) {
+  async "serializer stores what it would change only with the option `plain`"(name) {
     const [value, plain] = [{ id: 7n, list: [undefined], stock: new Map([["a", 1]]) }, { id: 7, list: [null], stock: { a: 1 } }];
     const forms = [["json", value, plain], [null, Uint8Array.of(1).buffer, Uint8Array.of(1)], [null, Buffer.from([1]), Uint8Array.of(1)]] as const;
     const warnings = await warningsOf(async () => {
       for (const [at, [serializer, given, read]] of forms.entries()) {
-        const cache = new Cache(`${name} ${at}`, { serializer });
+        const [strict, cache] = [false, true].map((plain) => new Cache(`${name} ${at}`, { serializer, plain }));
+        equal([(await strict.getOrCompute("refused", () => given)) === given, await strict.exists("refused")], [true, false]);
+        await rejects(strict.set("set", given), sdk.EncodeError, /plain: true/);
         equal(await cache.getOrCompute("computed", () => given), read);
         await cache.set("set", given);
         equal(await cache.getMany(["computed", "set"]), [read, read]);
@@ -335,7 +338,7 @@ export const CASES: Record<string, Case> = {
     const cache = new Cache(name);
     const warnings = await warningsOf(async () => {
       equal(await times(2, () => cache.getOrCompute("key", () => sleep(1).then(() => /a/))), [/a/, /a/]);
-      for (const value of [new Set([1]), [7n, NaN]]) equal(await new Cache(name, { serializer: "json" }).getOrCompute("key", () => value), value);
+      for (const value of [new Set([1]), [7, NaN]]) equal(await new Cache(name, { serializer: "json" }).getOrCompute("key", () => value), value);
     });
     equal([await cache.exists("key"), warnings.map((warning) => /RegExp|Set|json/.exec(warning)?.[0])], [false, ["RegExp", "RegExp", "Set", "json"]]);
   },
@@ -351,7 +354,8 @@ export const CASES: Record<string, Case> = {
   async "entry of another type is replaced"(name) {
     await new Cache(name).setMany(Object.entries({ a: 1, b: 2, c: "kept" }));
     const cache = new Cache(name, { parse: text });
-    await rejects(cache.get("a"), sdk.DecodeError, /not a text/);
+    await rejects(cache.get("a"), sdk.DecodeError, /another type/);
+    equal(await cache.get("a").catch(({ cause }) => cause.message), "not a text");
     equal(await cache.getOrCompute("a", () => "one"), "one");
     equal(await cache.getOrComputeMany(["b", "c", "d"], (keys) => keys), ["b", "kept", "d"]);
     equal(await cache.getMany(["a", "b", "d"]), ["one", "b", "d"]);

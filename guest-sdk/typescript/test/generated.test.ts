@@ -79,7 +79,7 @@ function outcomeOf<T>(work: () => T): T | undefined {
   }
 }
 
-/** Values that would lose something, and that only `set` stores. Each with the words that the error or the warning needs. */
+/** Values that would lose something, and that only the option `plain` stores. Each with the words that the error or the warning needs. */
 const CHANGED: [unknown, string][] = [
   [new Account(), "an instance of Account"],
   [new (class Stock extends Map {})(), "an instance of Stock"],
@@ -151,16 +151,13 @@ test("update under `plain` is read as a `set` is, whatever form the entry had", 
     }),
   ));
 
-test("update refuses what has no form or loses data, and stores the rest as `set` does", async (t) => {
-  t.mock.method(console, "warn", () => undefined);
+test("every write refuses what has no form or would change, and leaves the entry", async () => {
   const cache = new Cache("values");
-  for (const row of [...REFUSED, ...CHANGED, ...CHANGED_AS_VALUES]) {
-    const [odd, words] = row;
-    await cache.set("key", []);
-    const update = cache.update("key", () => [odd]);
-    const isRefused = REFUSED.includes(row) || odd instanceof Account || typeof odd === "string";
-    await (isRefused ? assert.rejects(update, (error: Error) => error.name === "EncodeError" && error.message.includes(words)) : update);
-    assert.equal(hex(storedBytes()), hex(plainForm(isRefused ? [] : [odd])), words);
+  await cache.set("key", []);
+  for (const [odd, words] of [...REFUSED, ...CHANGED, ...CHANGED_AS_VALUES]) {
+    const writes = [cache.update("key", () => [odd]), cache.set("key", [odd]), cache.setMany([["key", 1], ["new", [odd]]]), cache.setIfAbsent("new", [odd])];
+    await Promise.all(writes.map((write) => assert.rejects(write, (error: Error) => error.name === "EncodeError" && error.message.includes(words))));
+    assert.deepEqual(await cache.getMany(["key", "new"]), [[], undefined], words);
   }
 });
 
@@ -181,20 +178,27 @@ function hasNumbers(value: unknown): boolean {
 
 const CHANGED_VALUES = [...CHANGED, ...CHANGED_AS_VALUES].map(([value]) => value);
 
-test("`set` stores the plain form, except for dates, sets, large bigints and typed arrays", async (t) => {
-  t.mock.method(console, "warn", () => undefined);
-  await assert.rejects(new Cache("values").set("key", new Account()), /private fields would be lost/);
-  const odd = fc.constantFrom(...CHANGED_VALUES.filter((value) => !(value instanceof Account)));
-  const property = fc.asyncProperty(fc.oneof(valuesOf(leaf), fc.array(odd)), async (value) => {
+test("`set` keeps a value or refuses it, and stores the exact form only for dates, sets, large bigints and typed arrays", () => {
+  const property = fc.asyncProperty(valuesOf(leaf), async (value) => {
     reset();
     const [cache, plain] = [new Cache("values"), hasNumbers(value) ? undefined : outcomeOf(() => plainForm(value))];
+    if (plain !== undefined && !isDeepStrictEqual(decode(plain), value)) return assert.rejects(cache.set("key", value), /plain: true/);
     await cache.set("key", value);
     if (plain === undefined) assert.ok(hasExactForm(storedBytes()));
     else assert.equal(hex(storedBytes()), hex(plain));
-    assert.deepEqual(await cache.get("key"), plain === undefined ? value : decode(plain));
+    assert.deepEqual(await cache.get("key"), value);
   });
   return fc.assert(property);
 });
+
+test("`set` keeps every value if the cache has a `parse`", () =>
+  fc.assert(
+    fc.asyncProperty(valuesOf(leaf), async (value) => {
+      const cache = new Cache("values", { parse: (read) => read });
+      await cache.set("key", value);
+      assert.deepEqual(await cache.get("key"), value);
+    }),
+  ));
 
 test("option `plain` stores the plain form of every value that has one", () => {
   const odd = fc.constantFrom(...CHANGED_VALUES, new Tagged(258, []), new Tagged(2, Uint8Array.of(1)));
@@ -281,7 +285,7 @@ test("other values and contents are refused, with their place and their type", a
   const cache = new Cache("values");
   const onlyAsValues: typeof REFUSED = [...CHANGED_AS_VALUES, [new Tagged(258, []), "the tag 258"]];
   for (const [odd, words] of [...REFUSED, ...CHANGED, ...onlyAsValues]) {
-    // With a `Date`, `set` cannot fall back to the plain form.
+    // A `Date` needs the exact form, which does not keep the `Tagged`.
     const value = { rows: [odd], when: new Date(0) };
     const isNamed = (error: Error) => error.name === "EncodeError" && error.message.includes(words);
     await assert.rejects(cache.set("key", value), isNamed, words);

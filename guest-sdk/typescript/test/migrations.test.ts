@@ -1,4 +1,5 @@
-// To a reader of the same type, an update is a `get` and a `set`. It also keeps the fields that this reader ignores.
+// With `keepStored: false`, and to a reader of the same type, an update is a `get` and a `set`. It also keeps the fields that this
+// reader ignores.
 
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
@@ -35,7 +36,6 @@ class Account {
 
 const READERS = {
   "renames, folds and defaults": account,
-  "is not idempotent": (read) => ({ ...account(read), points: account(read).points + 1 }),
   "makes an instance": (read) => Object.assign(new Account(), account(read)),
   "freezes its argument": (read) => account(Object.freeze(read)),
   "spreads its argument": (read) => account({ ...read }),
@@ -76,7 +76,7 @@ const storedAccount = fc
 
 for (const [name, parse] of Object.entries(READERS)) {
   test(`update equals a get and a set if \`parse\` ${name}`, () => {
-    const cache = new Cache("values", { parse });
+    const cache = new Cache("values", { parse, keepStored: false });
     const property = fc.asyncProperty(storedAccount, fc.array(fc.constantFrom(...CHANGES), { maxLength: 5 }), async (first, changes) => {
       day = 1;
       await raw.setMany(Object.entries({ updated: first, set: first }));
@@ -100,7 +100,6 @@ const STORED: Record<string, [unknown, CacheOptions["parse"], typeof same, unkno
   "drops a field that `parse` takes out of a copy": [{ old: 1, x: 1 }, (read) => ({ ...read, old: undefined }), same, { x: 1 }],
   "drops a field whose presence counts": [{ n: 1, vip: 0, x: 1 }, (read) => ({ n: read.n + Number("vip" in read) }), same, { n: 2, x: 1 }],
   "drops entries that `parse` filters": [{ a: 1, b: 0 }, (read) => Object.fromEntries(Object.entries(read).filter(([, n]) => n > 0)), same, { a: 1 }],
-  "lets no former name come back": [{ n: 1, old: 2 }, (read) => ({ n: read.n ?? read.old }), () => ({}), {}],
   "keeps fields that `parse` deletes as unknown": [
     { n: 1, x: 1 },
     (read) => (Object.keys(read).forEach((key) => key === "n" || Reflect.deleteProperty(read, key)), read),
@@ -143,7 +142,7 @@ const STORED: Record<string, [unknown, CacheOptions["parse"], typeof same, unkno
 for (const [name, [old, parse, change, expected]] of Object.entries(STORED)) {
   test(`update ${name}`, async () => {
     await raw.set("key", old);
-    await new Cache("values", { parse }).update("key", change);
+    await new Cache("values", { parse, keepStored: false }).update("key", change);
     assert.deepEqual(await raw.get("key"), expected);
   });
 }

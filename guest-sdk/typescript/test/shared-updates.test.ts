@@ -1,14 +1,13 @@
 // The examples of `wit/updates.json`, which the tests of all languages run.
 
 import assert from "node:assert/strict";
-import { beforeEach, mock, test } from "node:test";
+import { beforeEach, test } from "node:test";
 
 import { rows } from "../../../wit/updates.json";
 import { Cache } from "../src/index";
 import { reset } from "../src/testing";
 
 beforeEach(reset);
-mock.method(console, "warn", () => undefined);
 
 const item = ({ id, n }) => ({ id, n });
 const listOf = (parse) => (read) => ({ n: read.n, items: read.items.map(parse) });
@@ -48,11 +47,17 @@ function repeated(value, length: number | undefined) {
 for (const { name, type, stored, change, result, typescript = result, repeat } of rows) {
   test(`update gives the shared example ${name}`, async () => {
     const raw = new Cache("values");
-    // With its option, TypeScript also keeps what the other languages keep of an enum.
-    for (const keepStored of type === "Account" ? [undefined, true] : [undefined]) {
+    const check = async (keepStored: boolean | undefined, expected) => {
       await raw.set("key", repeated(stored, repeat));
-      await new Cache("values", { parse: TYPES[type], keepStored }).update("key", (old) => (CHANGES[change](old), old));
-      assert.deepEqual(await raw.get("key"), repeated(keepStored ? result : typescript, repeat));
-    }
+      const update = new Cache("values", { parse: TYPES[type], keepStored }).update("key", (old) => (CHANGES[change](old), old));
+      const fails = typeof expected === "string";
+      await (fails ? assert.rejects(update, (error: Error) => error.name === "EncodeError" && error.message.includes(`\`${expected}\``)) : update);
+      assert.deepEqual(await raw.get("key"), repeated(fails ? stored : expected, repeat));
+    };
+    // A field that `parse` reads without effect looks like an unknown value of an enum. So it stays, unless the option drops it.
+    await check(undefined, type === "WideList" ? { ...stored, n: 1 } : typescript);
+    if (type === "WideList") await check(false, result);
+    // With its option, TypeScript also keeps what the other languages keep of an enum.
+    if (type === "Account") await check(true, result);
   });
 }

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { beforeEach, mock, test } from "node:test";
+import { beforeEach, test } from "node:test";
 
 import { Cache } from "../src/index";
 import { host } from "../src/memory/index";
@@ -7,7 +7,6 @@ import { store } from "../src/memory/store";
 import { reset } from "../src/testing";
 import { STORED_FORMS, bytesOf, hexOf } from "./stored-forms";
 
-mock.method(console, "warn", () => undefined);
 beforeEach(reset);
 
 const cache = new Cache("forms");

@@ -60,10 +60,10 @@ const VALUES: [value: unknown, ...forms: Form[]][] = [
     ["6000e5e", "set compute update plain json content", "85fa00800000fa00400000fa00000001fb3690000000000000fb0000000000000001"],
   ],
   // Bigints
-  [7n, ["6000e5e", "set update plain json content", "07", 7], ["4282f13", "compute", `${EXACT}c24107`]],
+  [7n, ["6000e5e", "plain content", "07", 7], ["4282f13", "compute", `${EXACT}c24107`]],
   [
     [0n, -7n, 2n ** 53n - 1n],
-    ["6000e5e", "set plain json content", "8300261b001fffffffffffff", [0, -7, 9007199254740991]],
+    ["6000e5e", "plain content", "8300261b001fffffffffffff", [0, -7, 9007199254740991]],
     ["4282f13", "compute update", `${EXACT}83c24100c34106c2471fffffffffffff`],
   ],
   [
@@ -87,20 +87,20 @@ const VALUES: [value: unknown, ...forms: Form[]][] = [
       "8377616161616161616161616161616161616161616161616178186161616161616161616161616161616161616161616161617818c3a9c3a9c3a9c3a9c3a9c3a9c3a9c3a9c3a9c3a9c3a9c3a9",
     ],
   ],
-  ["a\ud83d", ["6000e5e", "set plain json", "6461efbfbd", "a\ufffd"]],
+  ["a\ud83d", ["6000e5e", "plain", "6461efbfbd", "a\ufffd"]],
   // Bytes
   [
     [new Uint8Array(), Uint8Array.of(0, 255), Uint8Array.of(1, 2, 3).subarray(1)],
     ["6000e5e", "set compute update plain content", "83404200ff420203"],
   ],
-  [Uint8Array.of(1, 2).buffer, ["6000e5e", "set plain content", "420102", Uint8Array.of(1, 2)], ["4282f13", "compute update", `${EXACT}d840420102`]],
+  [Uint8Array.of(1, 2).buffer, ["6000e5e", "plain content", "420102", Uint8Array.of(1, 2)], ["4282f13", "compute update", `${EXACT}d840420102`]],
   [
     [Buffer.from([1]), new DataView(Uint8Array.of(1, 2).buffer, 1)],
-    ["6000e5e", "set update plain content", "8241014102", [Uint8Array.of(1), Uint8Array.of(2)]],
+    ["6000e5e", "plain content", "8241014102", [Uint8Array.of(1), Uint8Array.of(2)]],
   ],
   [
     Uint8ClampedArray.of(1),
-    ["6000e5e", "set plain", "4101", Uint8Array.of(1)],
+    ["6000e5e", "plain", "4101", Uint8Array.of(1)],
     ["4282f13", "compute update", `${EXACT}d8444101`],
     ["4282f13", "content", "d8444101", new Tagged(68, Uint8Array.of(1))],
   ],
@@ -162,11 +162,11 @@ const VALUES: [value: unknown, ...forms: Form[]][] = [
   ],
   [{ ["__proto__"]: 1, constructor: 2 }, ["6000e5e", "set compute update plain json content", "a2695f5f70726f746f5f5f016b636f6e7374727563746f7202"]],
   [{ name: "tea", note: undefined }, ["6000e5e", "set compute update plain json content", "a1646e616d6563746561", { name: "tea" }]],
-  [[1, undefined], ["6000e5e", "set plain json content", "8201f6", [1, null]], ["4282f13", "compute update", `${EXACT}8201f7`]],
+  [[1, undefined], ["6000e5e", "plain content", "8201f6", [1, null]], ["4282f13", "compute update", `${EXACT}8201f7`]],
   [Object.assign(Object.create(null), { id: 7 }), ["6000e5e", "set compute update plain json content", "a162696407", { id: 7 }]],
   [
     new Map([["tea", 3], ["a", 1]]),
-    ["6000e5e", "set plain json", "a26374656103616101", { tea: 3, a: 1 }],
+    ["6000e5e", "plain", "a26374656103616101", { tea: 3, a: 1 }],
     ["6000e5e", "content", "a26161016374656103", { a: 1, tea: 3 }],
     ["4282f13", "compute update", `${EXACT}d90103a26374656103616101`],
   ],
@@ -179,11 +179,11 @@ const VALUES: [value: unknown, ...forms: Form[]][] = [
   // What no form keeps
   [
     [new Customer()],
-    ["6000e5e", "set update plain json", "81a162696407", [{ id: 7 }]],
+    ["6000e5e", "plain", "81a162696407", [{ id: 7 }]],
     ["4282f13", "content", "81d81b8268437573746f6d6572a162696407", [new Tagged(27, ["Customer", { id: 7 }])]],
   ],
-  ["a-7".match(/\d/), ["6000e5e", "set update plain json", "816137", ["7"]]],
-  [Object.assign(new Array(2), { 1: 1 }), ["6000e5e", "set update plain json", "82f601", [null, 1]]],
+  ["a-7".match(/\d/), ["6000e5e", "plain", "816137", ["7"]]],
+  [Object.assign(new Array(2), { 1: 1 }), ["6000e5e", "plain", "82f601", [null, 1]]],
   // Dates, sets and tags
   [
     new Date(1_709_168_523_004),
@@ -226,24 +226,24 @@ const VALUES: [value: unknown, ...forms: Form[]][] = [
     new Tagged(37, new Uint8Array(16)),
     ["6000e5e", "set compute update plain content", "d8255000000000000000000000000000000000", new Uuid("00000000-0000-0000-0000-000000000000")],
   ],
-  [[new Tagged(258, [1]), 7n], ["6000e5e", "set compute update plain content", "82d90102810107", [new Set([1]), 7]]],
+  [[new Tagged(258, [1]), 7n], ["6000e5e", "plain content", "82d90102810107", [new Set([1]), 7]]],
   [
     [new Tagged(0, "1970-01-01T00:00:00.000+00:00"), 7n],
     [
-      "6000e5e", "set compute update plain content",
+      "6000e5e", "plain content",
       "82c0781d313937302d30312d30315430303a30303a30302e3030302b30303a303007",
       [new Date("1970-01-01T00:00:00.000Z"), 7],
     ],
   ],
   [
     [new Tagged(85, Uint8Array.of(0, 0, 128, 63)), 7n],
-    ["6000e5e", "set compute update plain content", "82d855440000803f07", [new Tagged(85, Uint8Array.of(0, 0, 128, 63)), 7]],
+    ["6000e5e", "plain content", "82d855440000803f07", [new Tagged(85, Uint8Array.of(0, 0, 128, 63)), 7]],
   ],
   [
     [new Tagged(258, [1]), Float32Array.of(1)],
-    ["6000e5e", "compute plain", "82d901028101440000803f", [new Set([1]), Uint8Array.of(0, 0, 128, 63)]],
+    ["6000e5e", "plain", "82d901028101440000803f", [new Set([1]), Uint8Array.of(0, 0, 128, 63)]],
     ["4282f13", "content", "82d901028101d855440000803f", [new Set([1]), new Tagged(85, Uint8Array.of(0, 0, 128, 63))]],
-    ["9bb1756e", "set update", `${EXACT}82d901028101d855440000803f`, [new Set([1]), Float32Array.of(1)]],
+    ["9bb1756e", "", `${EXACT}82d901028101d855440000803f`, [new Set([1]), Float32Array.of(1)]],
   ],
   // Dates and sets that were read from the plain form
   [
@@ -253,17 +253,17 @@ const VALUES: [value: unknown, ...forms: Form[]][] = [
   [fromPlain(258, [2, 1, 2]), ["6000e5e", "set compute update plain content", "d9010283020102"]],
   [
     [fromPlain(0, "2026-01-02T03:04:00.123456+01:00"), 7n],
-    ["6000e5e", "set plain content", "82c07820323032362d30312d30325430333a30343a30302e3132333435362b30313a303007", [new Date("2026-01-02T02:04:00.123Z"), 7]],
+    ["6000e5e", "plain content", "82c07820323032362d30312d30325430333a30343a30302e3132333435362b30313a303007", [new Date("2026-01-02T02:04:00.123Z"), 7]],
     ["4282f13", "compute update", `${EXACT}82c07820323032362d30312d30325430333a30343a30302e3132333435362b30313a3030c24107`],
   ],
   [
     [fromPlain(0, "1970-01-01T00:00:00.000+00:00"), 7n],
-    ["6000e5e", "set plain content", "82c0781d313937302d30312d30315430303a30303a30302e3030302b30303a303007", [new Date("1970-01-01T00:00:00.000Z"), 7]],
+    ["6000e5e", "plain content", "82c0781d313937302d30312d30315430303a30303a30302e3030302b30303a303007", [new Date("1970-01-01T00:00:00.000Z"), 7]],
     ["9bb1756e", "compute update", `${EXACT}82c0781d313937302d30312d30315430303a30303a30302e3030302b30303a3030c24107`],
   ],
   [
     [fromPlain(258, [1]), 7n],
-    ["6000e5e", "set plain content", "82d90102810107", [new Set([1]), 7]],
+    ["6000e5e", "plain content", "82d90102810107", [new Set([1]), 7]],
     ["9bb1756e", "compute update", `${EXACT}82d901028101c24107`],
   ],
   [

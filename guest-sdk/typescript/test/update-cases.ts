@@ -51,7 +51,7 @@ export const UPDATE_CASES: Record<string, Case> = {
     const [newer, older] = [new Cache(name), new Cache(name, { parse })];
     await newer.getOrCompute("key", () => ({ cents: 100n, cart: new Map([["tea", ascii("a")]]) }));
     equal(await older.update("key", (old) => ({ cents: (old?.cents ?? 0n) - 30n })), { cents: 70n });
-    await rejects(older.update("key", () => ({ cents: -1n })), sdk.EncodeError, /refused/);
+    await rejects(older.update("key", () => ({ cents: -1n })), sdk.EncodeError, /cannot be read back/);
     equal(await newer.get("key"), { cents: 70n, cart: new Map([["tea", ascii("a")]]) });
   },
 
@@ -63,7 +63,7 @@ export const UPDATE_CASES: Record<string, Case> = {
     };
     for (const parse of [migrate, (read: unknown) => migrate(structuredClone(read))]) {
       await new Cache(name).set("key", { points: 100, bonus: 10, admin: true });
-      for (day = 1; day < 4; day++) await new Cache(name, { parse }).update("key", (old) => old ?? KEEP);
+      for (day = 1; day < 4; day++) await new Cache(name, { parse, keepStored: false }).update("key", (old) => old ?? KEEP);
       equal(await new Cache(name).get("key"), { points: 110, admin: true, began: 1 });
     }
   },
@@ -77,18 +77,21 @@ export const UPDATE_CASES: Record<string, Case> = {
     equal(await cache.exists("key"), false);
   },
 
-  async "update warns once of a form that `set` does not store, and `plain` gives that of `set`"(name) {
+  async "update keeps a Map that `set` refuses, and `plain` makes an object of it"(name) {
     const [cache, cart] = [new Cache(name), new Map([["tea", 1n]])];
-    const none = await warningsOf(async () => {
-      await cache.update("date", () => new Date(0));
-      await new Cache(name, { parse: (read) => (read instanceof Map ? read : refuse()) }).update("key", () => cart);
-      await new Cache(name, { plain: true }).update("key", () => cart);
-    });
-    equal([none, await cache.get("key")], [[], { tea: 1 }]);
-    const warnings = await warningsOf(async () => {
-      for (const key of ["key", "other"]) await cache.update(key, () => cart);
-    });
-    equal([warnings.map((warning) => /`update`.*a Map.*plain: true/.test(warning)), await cache.get("other")], [[true], cart]);
+    await rejects(cache.set("key", { cart }), sdk.EncodeError, /`value.cart` is a Map.*plain: true/);
+    await cache.update("key", () => cart);
+    equal(await cache.get("key"), cart);
+    await new Cache(name, { plain: true }).update("key", () => cart);
+    equal(await cache.get("key"), { tea: 1 });
+  },
+
+  async "update that would store a fallback fails, and gives up its turn"(name) {
+    const parse = (read: unknown) => ({ plan: (read as { plan: string }).plan === "pro" ? "pro" : "free" });
+    await new Cache(name).set("key", { plan: "team" });
+    await rejects(new Cache(name, { parse }).update("key", (old) => old ?? KEEP), sdk.EncodeError, /`plan`.*keepStored/);
+    await new Cache(name, { parse, keepStored: true }).update("key", (old) => old ?? KEEP);
+    equal(await new Cache(name).get("key"), { plan: "team" });
   },
 
   async "update computes again after a write in between"(name) {
@@ -161,8 +164,8 @@ export const UPDATE_CASES: Record<string, Case> = {
         const [cache, key] = [new Cache(name, { serializer }), `${serializer}${sign}`];
         const [safe, odd] = [sign * Number.MAX_SAFE_INTEGER, BigInt(sign) * (2n ** 53n + 1n)];
         equal(await cache.increment(key, safe), safe);
-        await rejects(cache.increment(key, sign), InvalidError, /bigint/);
-        if (serializer !== null) await rejects(cache.update(key, (old) => Number(old) + 2 * sign), sdk.EncodeError, /rounded/);
+        await rejects(cache.increment(key, sign), InvalidError, /^\D*bigint/);
+        if (serializer !== null) await rejects(cache.update(key, (old) => Number(old) + 2 * sign), sdk.EncodeError, /^(?!.*\d{4}).*rounded/);
         equal([await cache.increment(key, BigInt(2 * sign)), await cache.get(key)], [odd, serializer === null ? ascii(String(odd)) : odd]);
         await rejects(cache.increment(key, sign), InvalidError, /bigint/);
         equal(await cache.increment(key, last - odd), last);

@@ -1,7 +1,7 @@
 // An update stores what it returns, and keeps the stored form of what it does not change.
 
 import assert from "node:assert/strict";
-import { beforeEach, mock, test } from "node:test";
+import { beforeEach, test } from "node:test";
 
 import { fail, failure } from "../src/calls";
 import { decodeItem, encodeItem, hasExactForm } from "../src/cbor";
@@ -13,7 +13,6 @@ import { type Target, update } from "../src/update";
 import { Values } from "../src/values";
 
 beforeEach(reset);
-mock.method(console, "warn", () => undefined);
 
 const ONE = new Float(1);
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
@@ -45,11 +44,10 @@ const MERGES = {
   "stores a default": [{ n: 1 }, count, { n: 2, role: "guest" }, { parse: (read) => ({ role: "guest", ...read }) }],
   "keeps the text of a date": [{ n: 1, due }, count, { n: 2, due }, coerce],
   "keeps the text of a date under json": [{ n: 1, due }, count, { n: 2, due }, { ...coerce, serializer: "json" }],
-  "moves items": [[{ n: 1, x: 1 }, { n: 1, x: 2 }, { n: 2, x: 3 }], ([a, b, c]) => [count(c), a, b, b], [{ n: 3 }, { n: 1, x: 1 }, { n: 1, x: 2 }, { n: 1 }], rows],
-  "does not guess which of two items is left": [[{ n: 1, x: 1 }, { n: 1, x: 2 }], ([, b]) => [b], [{ n: 1 }], rows],
-  "writes a filtered list whole": [[null, ONE], (old) => [...old, 2], [1, 2], { parse: (read) => read.filter(Boolean) }],
+  "moves items": [[{ n: 1, x: 1 }, { n: 1, x: 2 }, { n: 2, x: 3 }], ([a, b, c]) => [c, a, b, b], [{ n: 2, x: 3 }, { n: 1, x: 1 }, { n: 1, x: 2 }, { n: 1 }], rows],
+  "writes a filtered list whole": [[null, ONE], (old) => [...old, 2], [1, 2], { parse: (read) => read.filter(Boolean), keepStored: false }],
   "writes a renamed field whole": [{ old: 1 }, count, { n: 2 }, { parse: ({ old, n }) => ({ n: old ?? n }) }],
-  "leaves integers plain": [{ n: 1, f: ONE }, (old) => ({ ...old, n: 2n }), { n: 2, f: ONE }],
+  "leaves integers plain under `plain`": [{ n: 1, f: ONE }, (old) => ({ ...old, n: 2n }), { n: 2, f: ONE }, { plain: true }],
   "reaches the greatest depth": [nested({ n: 1, f: ONE }), () => nested({ n: 2, f: 1 }), nested({ n: 2, f: ONE })],
 };
 
@@ -73,11 +71,14 @@ test("update keeps unknown fields into and within the exact form", async () => {
   assert.deepEqual((decodeItem(second) as unknown[])[4], { n: new Tagged(259, new Map([["f", ONE], ["g", 2]])), x: ONE });
 });
 
-test("update keeps Python's form, unless Python would misread a new item in it", async () => {
+test("update keeps Python's form, or fails if Python would misread a new item in it", async () => {
   const python = (n: number) => Buffer.concat([PYTHON_EXACT, encodeItem({ n, f: ONE, price: new Tagged(27, ["decimal.Decimal", "1.5"]) })]);
   assert.equal(hex(await updated(python(1), count)), hex(python(2)));
-  const changed = await updated(python(1), () => ({ price: "2.5" }), { parse: ({ price }) => ({ price }) });
-  assert.deepEqual(decodeItem(changed), { n: 1, f: ONE, price: "2.5" });
+  const [change, parse] = [() => ({ price: "2.5" }), ({ price }) => ({ price })];
+  await assert.rejects(updated(python(1), change, { parse }), { name: "EncodeError", message: /at `price`.*name their `type`.*plain: true/ });
+  assert.equal(hex(stored().cbor), hex(python(1)));
+  assert.deepEqual(decodeItem(await updated(python(1), change, { parse, plain: true })), { n: 1, f: ONE, price: "2.5" });
+  assert.deepEqual(decodeItem(await updated(python(1), ({ n }) => ({ n }))), { n: 1 });
 });
 
 test("update and computation take the exact form if `parse` replaces the plain one", async () => {
@@ -98,6 +99,10 @@ test("update that no form gives back fails, and changes nothing", async () => {
     [new Paid(), { parse: () => new Reserved() }],
     [new Map([["a", 1]]), { serializer: "json", parse: (read) => (read instanceof Map ? read : new Map()) }],
     ["a\ud83d", {}],
+    [new Paid(), {}],
+    [Buffer.of(7), {}],
+    [2n, {}],
+    [new Map([["a", 1]]), { serializer: "json" }],
   ];
   for (const [result, options] of cases) {
     await assert.rejects(updated(encodeItem(1), () => result, options), { name: "EncodeError" });
@@ -105,10 +110,12 @@ test("update that no form gives back fails, and changes nothing", async () => {
   }
 });
 
-test("update stores the data of a value that loses only its class, as `set` does", async () => {
-  for (const serializer of [undefined, "json"]) assert.deepEqual(decodeItem(await updated(encodeItem(1), () => new Paid(), { serializer })), { n: 1 });
-  assert.equal(hex(await updated(encodeItem(1), () => Buffer.of(7))), "4107");
-  assert.deepEqual(decodeItem(await updated(encodeItem(1), () => new Map([["a", 1n]]), { serializer: "json" })), { a: 1 });
+test("update under `plain` stores the data of a value that loses its class", async () => {
+  for (const serializer of [undefined, "json"]) {
+    assert.deepEqual(decodeItem(await updated(encodeItem(1), () => new Paid(), { serializer, plain: true })), { n: 1 });
+    assert.deepEqual(decodeItem(await updated(encodeItem(1), () => new Map([["a", 1n]]), { serializer, plain: true })), { a: 1 });
+  }
+  assert.equal(hex(await updated(encodeItem(1), () => Buffer.of(7), { plain: true })), "4107");
 });
 
 test("update returns what `parse` makes of its result, if that has other data", async () => {
@@ -122,20 +129,24 @@ test("update accepts a class that `parse` stamps anew each time", async () => {
   assert.equal((decodeItem(await updated(encodeItem({ n: 1 }), (old) => (old.n++, old), { parse })) as Paid).n, 2);
 });
 
-test("update with a bigint leaves a counter", async () => {
-  const cache = new Cache<number | bigint>("values");
-  for (const sum of [2, 4]) {
-    await cache.update("key", (old = 0) => BigInt(old) + 1n);
-    assert.equal(await cache.increment("key"), sum);
+test("update with a bigint leaves a counter, if the cache reads it as one or is plain", async () => {
+  await assert.rejects(new Cache("values").update("key", () => 1n), /`value` is a bigint.*`parse`.*plain: true/);
+  for (const options of [{ parse: BigInt }, { plain: true }]) {
+    const cache = new Cache<number | bigint>("values", options);
+    for (const sum of [2, 4]) {
+      await cache.update("key", (old = 0) => BigInt(old) + 1n);
+      assert.equal(await cache.increment("key"), sum);
+    }
+    await cache.clear();
   }
 });
 
-test("update takes the plain form if the platform's serializer refuses the exact one", () => {
+test("update names the field and the option if the platform's serializer refuses the exact form", () => {
   let written: unknown;
   const commit = ({ val }) => (hasExactForm(val) ? fail(failure("stage", "no tags")) : ((written = decodeItem(val)), { tag: "done" }));
   const target = { revise: () => [undefined, { commit, [Symbol.dispose]: () => undefined }] } as unknown as Target;
   const run = (value: unknown) => update(target, new Values("values", {}, () => true), () => value, undefined);
-  run(new Map([["a", 1]]));
-  assert.deepEqual(written, { a: 1 });
+  assert.throws(() => run({ stock: new Map([["a", 1]]) }), /`value.stock` is a Map.*plain: true/);
+  assert.equal(written, undefined);
   assert.throws(() => run(new Date(0)), { name: "StageError" });
 });

@@ -44,28 +44,72 @@ async function updated(stored: unknown, parse: (data: any) => any, fn: (old: any
 
 beforeEach(reset);
 
-// The cache warns once if the plain form changes a value. In that form:
+// In the plain form:
 // - A bigint of up to 64 bits is read as a number if that is safe, and a `Map` as an object if all its keys are strings.
 // - An `ArrayBuffer` or a typed array is read as a `Uint8Array`, and `undefined` in an array or a `Map` as `null`.
 // - A `Date` of the years 0 to 9999, a `Set` and a larger bigint are kept by the tags 0, 258, 2 and 3.
-// A typed array gets the exact form if it would otherwise lose its numbers. If the cache's `parse` returns no typed array, `parse` may
-// get the array's bytes instead, with a warning.
-test("set usually stores the plain form", async () => {
-  assert.deepEqual(await setAndGet(new Map([["a", 1]])), { a: 1 });
-  assert.deepEqual(await setAndGet([7n, undefined]), [7, null]);
+// A typed array gets the exact form if it would otherwise lose its numbers.
+test("set refuses a value that the plain form changes, unless the cache is plain", async () => {
+  for (const [value, read] of [[new Map([["a", 1]]), { a: 1 }], [7n, 7], [[undefined], [null]], [new ArrayBuffer(1), Uint8Array.of(0)]]) {
+    await assert.rejects(setAndGet({ value }), { name: "EncodeError", message: /^`value\.value.*plain: true/ });
+    assert.deepEqual(await setAndGet(value, plain), read);
+  }
   assert.deepEqual(await setAndGet(Float32Array.of(1)), Float32Array.of(1));
   assert.deepEqual(await setAndGet(Float32Array.of(1), plain), Uint8Array.of(0, 0, 128, 63));
   assert.deepEqual(await setAndGet(new Map([[1, 2n ** 53n]])), new Map([[1, 2n ** 53n]]));
-
-  const bytes = new Cache<any>("examples", { parse: (data: any) => [...data] });
-  assert.deepEqual(await setAndGet(Float32Array.of(1), bytes), [0, 0, 128, 63]);
 });
 
-// `json` and `null` refuse that form. The cache then stores the plain form, warns once, and returns the changed value on a miss too.
-test("computed value keeps its types, unless the serializer refuses the exact form", async () => {
-  await cache.getOrCompute("map", () => new Map([["a", 1]]));
-  assert.deepEqual(await cache.get("map"), new Map([["a", 1]]));
-  assert.deepEqual(await json.getOrCompute("map", () => new Map([["a", 1]])), { a: 1 });
+// That is the plain form if `parse` restores the value, or makes the same of both.
+test("set of a cache with parse stores the form of a computed value", async () => {
+  const stock = new Map([["a", 1]]);
+  const through = (value: unknown, parse: (data: any) => unknown) => setAndGet(value, new Cache("examples", { parse }));
+
+  assert.deepEqual([await through(7n, BigInt), await cache.get("key")], [7n, 7]);
+  assert.deepEqual(await through(stock, (data) => (data instanceof Map ? data : assert.fail())), stock);
+  assert.deepEqual(await through(Float32Array.of(1), (data) => [...data]), [1]);
+  await assert.rejects(through(stock, () => assert.fail()), { name: "EncodeError" });
+  await assert.rejects(through(new Point(), (data) => data), { name: "EncodeError" });
+});
+
+// `json` and `null` refuse that form. The value is then returned with a warning, and not stored.
+test("computed value keeps its types, or is not stored", async () => {
+  const stock = new Map([["a", 1]]);
+  await cache.getOrCompute("map", () => stock);
+  assert.deepEqual(await cache.get("map"), stock);
+
+  const emptying = new Cache("pages", { serializer: "json", parse: (data) => (data instanceof Map ? data : new Map()) });
+  for (const writer of [json, emptying]) assert.deepEqual([await writer.getOrCompute("map", () => stock), await writer.exists("map")], [stock, false]);
+});
+
+test("instance that parse would read as another class is not stored", async () => {
+  class Paid {
+    constructor(readonly order: number) {}
+  }
+  class Refunded {
+    constructor(readonly order: number) {}
+  }
+  const payments = new Cache<any>("examples", { parse: (data: any) => ({ note: data.note.trim(), payment: new Paid(data.payment.order) }) });
+  const value = { note: " late", payment: new Refunded(7) };
+
+  await assert.rejects(payments.set("key", value), /`value.payment` is an instance of Refunded/);
+  await assert.rejects(payments.update("key", () => value), /`value.payment` is an instance of Refunded/);
+  assert.deepEqual([await payments.getOrCompute("key", () => value), await payments.exists("key")], [value, false]);
+  assert.deepEqual((await setAndGet({ ...value, payment: new Paid(7) }, payments)).payment, new Paid(7));
+});
+
+// A key that does not look like a name is likely to be data. The `cause` is the program's own error, and can show anything.
+test("errors name places, and show no data", async () => {
+  const messageOf = (call: Promise<unknown>) => call.then(() => assert.fail(), (error: Error) => error.message);
+  assert.match(await messageOf(cache.set("key", { "ann@example.org": new Map([[4711, 7n]]) })), /^`value\.\*\[…\]` is a bigint/);
+
+  const parse = (data: any) => {
+    throw Object.assign(new Error(`got ${data.pin}`), { issues: [{ path: ["pin"] }] });
+  };
+  await cache.set("key", { pin: 4711 });
+  assert.match(await messageOf(new Cache("examples", { parse }).get("key")), /^\D*another type at `value\.pin`\D*$/);
+
+  await cache.set("key", 2n ** 63n - 1n);
+  assert.match(await messageOf(cache.increment("key")), /^(?!.*\d{4}).*does not fit/);
 });
 
 // A value with a `Date`, a `Set` or a bigint of over 64 bits gets the exact form, also in `set`. Two exceptions keep a shared entry
@@ -87,15 +131,14 @@ test("date gets the exact form, unless it comes from a plain entry", async () =>
 });
 
 // No form keeps an instance of a class, a `Buffer`, a `DataView`, a sparse array, extra or hidden properties, or half of a surrogate
-// pair. `update` stores them as `set` does. `set` refuses an instance whose getters or `toJSON` would lose private fields.
+// pair. A `parse` restores an instance only if its getters and `toJSON` then give the same private fields.
 // As in JSON, a property of a plain object or an array is ignored if it is not enumerable. Such a property still counts as a loss if
 // it is a method, the object's only data, or in `content`.
-test("set stores what no form keeps with a loss, except private fields", async () => {
-  assert.deepEqual(await setAndGet(new Point()), { x: 1 });
+test("set stores what no form keeps only if the cache is plain", async () => {
   // eslint-disable-next-line no-sparse-arrays -- the hole is the subject
-  assert.deepEqual(await setAndGet([Buffer.of(1), [, 1], "\ud800"]), [Uint8Array.of(1), [null, 1], "\ufffd"]);
-  assert.deepEqual(await setAndGet(Object.assign([1], { extra: 2 })), [1]);
-  await assert.rejects(setAndGet(new Account()), { name: "EncodeError" });
+  const values = [new Point(), Buffer.of(1), [, 1], "\ud800", Object.assign([1], { extra: 2 })];
+  for (const value of [...values, new Account()]) await assert.rejects(setAndGet(value), { name: "EncodeError" });
+  assert.deepEqual(await setAndGet(values, plain), [{ x: 1 }, Uint8Array.of(1), [null, 1], "\ufffd", [1]]);
 });
 
 // `parse` gets an instance as its properties. Where no form keeps a value, an `EncodeError` or a warning names the path and the type.
@@ -107,7 +150,7 @@ test("computed instance is stored only if parse restores it or the cache is plai
   await points.getOrCompute("point", () => new Point());
   assert.deepEqual(await points.get("point"), new Point());
   assert.deepEqual(await plain.getOrCompute("point", () => new Point()), { x: 1 });
-  assert.deepEqual(await json.getOrCompute("point", () => new Point()), { x: 1 });
+  assert.deepEqual([await json.getOrCompute("point", () => new Point()), await json.exists("point")], [new Point(), false]);
 });
 
 // `undefined` itself, functions, symbols and cycles are refused too. `json` also refuses bytes, NaN, infinities, and keys that are not
@@ -126,10 +169,10 @@ test("undefined properties, Floats, missing prototypes and shared objects always
 });
 
 // A serializer that drops tags turns the exact form into the five items `[null, …, "typescript", 1, …]`.
-test("array that looks like the exact form without its tags is reserved", async () => {
-  await assert.rejects(setAndGet([null, 0, "typescript", 1, "data"]), { name: "DecodeError" });
+test("array that looks like the exact form without its tags gets the exact form", async () => {
+  assert.deepEqual(await setAndGet([null, 0, "typescript", 1, "data"]), [null, 0, "typescript", 1, "data"]);
+  await assert.rejects(setAndGet([null, 0, "typescript", 1, "data"], json), { name: "EncodeError" });
 
-  // An update reads its result back, and so gives it the exact form.
   await cache.update("other", () => [null, 0, "typescript", 1, "data"]);
   assert.deepEqual(await cache.get("other"), [null, 0, "typescript", 1, "data"]);
 });
@@ -156,11 +199,9 @@ test("contents are compared by their data", async () => {
   assert.deepEqual(await same(labelled, new Point()), true);
 });
 
-// - A result is an `EncodeError` if `parse` refuses it, or if it would lose data or come back as another class of the program.
-// - A result that loses only its type, such as an instance without `parse` or a `Map` under `json`, is stored as by `set`, with one
-//   warning.
-// - A bigint for a plain integer or a missing entry stays plain unless `parse` needs the bigint, so `increment` can read it. The cache
-//   warns if it is read as a number.
+// - A result is an `EncodeError` if `parse` refuses it, or if it would come back with other data or another class.
+// - A bigint for a plain integer or a missing entry has to stay plain, so that `increment` can read it. It needs a `parse` that restores
+//   it, or the option `plain`.
 // Without a `parse`, the update does not read back ordinary objects and arrays, which come back unchanged.
 test("update stores the form of a computed value, and reads it back through parse", async () => {
   const names = new Cache("names", { parse: (name: any) => name.trim() });
@@ -170,10 +211,9 @@ test("update stores the form of a computed value, and reads it back through pars
   await cache.update("stock", () => new Map([["tea", 1]]));
   assert.deepEqual(await cache.get("stock"), new Map([["tea", 1]]));
 
-  await cache.update("origin", () => new Point());
-  assert.deepEqual(await cache.get("origin"), { x: 1 });
+  await assert.rejects(cache.update("origin", () => new Point()), { name: "EncodeError" });
 
-  await cache.update("count", () => 7n);
+  await plain.update("count", () => 7n);
   assert.deepEqual(await cache.increment("count"), 8);
 });
 
@@ -189,10 +229,10 @@ test("update keeps the fields that parse ignores", async () => {
 });
 
 // - The fields stay if the result is another variant of a union that has the same fields. `replace: true` drops them.
-// - A field is lost if a member of a union reads it, and then rejects the value. Choosing the member by a tag avoids that.
-// - The fields are lost if `parse` changes the items of a list, and no unchanged part such as an `id` tells the items apart. A string
-//   that only changes its case counts as unchanged.
-test("update guesses where it cannot tell which fields parse has ignored", async () => {
+// - A field that `parse` reads without effect stays too, as if a member of a union reads it and then rejects the value.
+// - The update fails if `parse` changes the items of a list, and no unchanged part such as an `id` tells the items apart. A string that
+//   only changes its case counts as unchanged.
+test("update keeps a field that parse may have ignored, or fails", async () => {
   const atTimes = (data: any) => ({ name: data.name ?? data.city });
   const loop = (data: any) => Object.fromEntries(Object.entries(data).filter(([key]) => key === "name"));
   const union = (data: any) => (typeof data.city === "number" ? { city: data.city } : { name: data.name });
@@ -200,13 +240,13 @@ test("update guesses where it cannot tell which fields parse has ignored", async
 
   assert.deepEqual((await updated(ann, parseUser, toBo)).city, "Oslo");
   assert.deepEqual((await updated(ann, atTimes, toBo)).city, "Oslo");
-  assert.deepEqual(await updated(ann, loop, toBo), { name: "Bo" });
-  assert.deepEqual(await updated(ann, union, toBo), { name: "Bo" });
-  assert.deepEqual(await updated([ann, { name: "Bo", city: "Rome" }], initials, (team) => team), [{ name: "A" }, { name: "B" }]);
+  assert.deepEqual(await updated(ann, loop, toBo), { name: "Bo", city: "Oslo" });
+  assert.deepEqual(await updated(ann, union, toBo), { name: "Bo", city: "Oslo" });
+  await assert.rejects(updated([ann, { name: "Bo", city: "Rome" }], initials, (team) => team), { name: "EncodeError" });
 });
 
-// The option also covers the items that `parse` filters from an unchanged list, and a field that it reads and drops without any
-// effect. Stored data stays only if `parse` gives the same result with it. Defaults and new names are stored either way.
+// The option also covers the items that `parse` filters from an unchanged list.
+// Stored data stays only if `parse` gives the same result with it. Defaults and new names are stored either way.
 // With the option, setting `plan` to "free" is no change to this reader, so "team" stays.
 test("keepStored keeps the data that parse replaces with a fallback", async () => {
   const parseAccount = (data: any) => ({ plan: data.plan === "pro" ? "pro" : "free", visits: data.visits });
@@ -216,28 +256,28 @@ test("keepStored keeps the data that parse replaces with a fallback", async () =
   await new Cache("examples", { parse: parseAccount, keepStored: true }).update("account", visit);
   assert.deepEqual(await cache.get("account"), { plan: "team", visits: 1 });
 
-  await new Cache("examples", { parse: parseAccount }).update("account", visit);
+  await assert.rejects(new Cache("examples", { parse: parseAccount }).update("account", visit), /`plan`.*keepStored/);
+
+  await new Cache("examples", { parse: parseAccount, keepStored: false }).update("account", visit);
   assert.deepEqual(await cache.get("account"), { plan: "free", visits: 2 });
 });
 
-// So is a changed `Tagged`. The entire result is written whole if it would read back differently, as with a random default, or with a
-// field that is stored under both its old and its new name.
-test("changed list items, moved values and converted keys are written whole", async () => {
-  const teams = new Cache("examples", { parse: (team: any) => team.map(parseUser) });
-
-  await cache.set("team", [{ name: "Ann", city: "Oslo" }, { name: "Bo", city: "Rome" }]);
-  await teams.update("team", ([ann, bo]) => [{ ...bo, visits: 1 }, ann]);
-  assert.deepEqual(await cache.get("team"), [{ name: "Bo", visits: 1 }, { name: "Ann", visits: 0, city: "Oslo" }]);
-
+// So is the entire result if it would read back differently, as with a field that is stored under both its old and its new name.
+test("changed list items, moved values and converted keys are written whole, which fails if they have unknown fields", async () => {
   const byRole = (data: any) => Object.fromEntries(Object.keys(data).map((key) => [key, parseUser(data[key])]));
-  assert.deepEqual(await updated({ guest: ann }, byRole, (old) => ({ owner: old.guest })), { owner: { name: "Ann", visits: 0 } });
-
   const byId = (data: any) => new Map((data instanceof Map ? [...data] : Object.entries(data)).map(([id, user]) => [+id, parseUser(user)]));
-  assert.deepEqual(await updated({ "7": ann }, byId, (old) => old), new Map([[7, { name: "Ann", visits: 0 }]]));
-
   const renamed = (data: any) => ({ name: data.name ?? data.login });
-  // A kept `login` would bring the name back, so `city` is lost too.
-  assert.deepEqual(await updated({ ...ann, login: "ann" }, renamed, () => ({})), {});
+  const updates = [
+    (user: object) => updated([user], (team) => team.map(parseUser), ([user]) => [{ ...user, visits: 1 }]),
+    (user: object) => updated({ guest: user }, byRole, (old) => ({ owner: old.guest })),
+    (user: object) => updated({ "7": user }, byId, (old) => old.set(8, parseUser({ name: "Bo" }))),
+  ];
+  for (const update of updates) {
+    await update({ name: "Ann" });
+    await assert.rejects(update(ann), /city`.*replace: true/);
+  }
+  // A kept `login` would bring the name back.
+  await assert.rejects(updated({ ...ann, login: "ann" }, renamed, () => ({})), /`login`.*replace: true/);
 });
 
 // That holds for the float 1.0, and also if `parse` converts a number, a time, a UUID or bytes. Any other conversion counts as a
@@ -258,5 +298,5 @@ test("unchanged field keeps its stored form", async () => {
   assert.deepEqual(await json.get("show"), { sold: 1 });
 
   const split = (data: any) => ({ ...data, seats: String(data.seats).split(",") });
-  assert.deepEqual(await updated({ seats: "A,B" }, split, (show) => ({ ...show, sold: 1 })), { seats: ["A", "B"], sold: 1 });
+  await assert.rejects(updated({ seats: "A,B" }, split, (show) => ({ ...show, sold: 1 })), /`seats`.*keepStored/);
 });

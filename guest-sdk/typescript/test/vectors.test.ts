@@ -41,8 +41,7 @@ for (const row of rows) {
     assert.deepEqual(decodeItem(stored().cbor), decodeItem(cbor));
   });
 
-  test(`vector ${row.name} is kept and written by an update`, async (t) => {
-    t.mock.method(console, "warn", () => undefined);
+  test(`vector ${row.name} is kept and written by an update`, async () => {
     await cache.set("key", 0);
     stored().cbor = cbor;
     if (row.typescript.startsWith("error: ")) return assert.rejects(cache.update("key", () => 1), { name: "DecodeError" });
@@ -107,46 +106,36 @@ test("plain value without tags gets none, but the exact form", async () => {
   }
 });
 
-test("update warns once that it drops the types of Python", async (t) => {
-  const { mock } = t.mock.method(console, "warn", () => undefined);
+test("update does not drop the types of Python", async () => {
   await cache.set("key", 0);
-  for (const [result, warnings] of [[KEEP, 0], ["2.5", 1], ["3.5", 1]]) {
-    stored().cbor = Buffer.concat([PYTHON_EXACT, encodeItem(new Tagged(27, ["decimal.Decimal", "1.5"]))]);
-    await cache.update("key", () => result);
-    assert.equal(mock.callCount(), warnings);
-  }
-  assert.match(String(mock.calls[0].arguments), /Python's readers name their `type`/);
+  const cbor = (stored().cbor = Buffer.concat([PYTHON_EXACT, encodeItem(new Tagged(27, ["decimal.Decimal", "1.5"]))]));
+  await cache.update("key", () => KEEP);
+  await assert.rejects(cache.update("key", () => "2.5"), { name: "EncodeError", message: /the top level.*Python's calls name their `type`/ });
+  assert.equal(stored().cbor, cbor);
 });
 
-test("typed array beside a Tagged keeps its numbers, or the error names `plain`", async (t) => {
-  t.mock.method(console, "warn", () => undefined);
-  const f = Float32Array.of(1);
-  await cache.set("key", { f, s: order.sizes });
-  assert.deepEqual(await cache.get("key"), { f, s: new Set([1]) });
-  await assert.rejects(cache.set("key", { f, s: new Tagged(64, Uint8Array.of(1)) }), /`value.s`.*plain: true/);
+test("typed array beside a Tagged of another type is refused, and the error names `plain`", async () => {
+  for (const s of [order.sizes, new Tagged(64, Uint8Array.of(1))]) await assert.rejects(cache.set("key", { f: Float32Array.of(1), s }), /`value.s`.*plain: true/);
 });
 
-test("typed array beside an instance keeps its numbers through `parse`, or the warning names it", async (t) => {
-  const { mock } = t.mock.method(console, "warn", () => undefined);
+test("typed array beside an instance keeps its numbers through `parse`", async () => {
   class Point {
     x = 1;
   }
   const value = { point: new Point(), f: Float32Array.of(1, 2, 3, 4) };
   const through = async (convert: (f: Uint8Array) => unknown) => {
-    const cache = new Cache("parsed", { parse: (read) => ({ ...(read as object), f: convert((read as { f: Uint8Array }).f) }) });
+    const cache = new Cache("parsed", { parse: (read) => ({ point: new Point(), f: convert((read as { f: Uint8Array }).f) }) });
     await cache.set("key", value);
     return (await cache.get("key"))?.f;
   };
   assert.deepEqual(await through((f) => f), value.f);
   assert.deepEqual(await through((f) => Float32Array.from(f)), value.f);
   assert.deepEqual(await through((bytes) => new Float32Array(Uint8Array.from(bytes).buffer)), value.f);
-  await through((f) => [...f]);
-  assert.match(String(mock.calls.at(-1)?.arguments), /`value.f` is of the type Float32Array/);
+  assert.deepEqual(await through((f) => [...f]), [1, 2, 3, 4]);
 });
 
-test("computed tags are stored, and read as an ordinary date and set", async (t) => {
-  t.mock.method(console, "warn", () => undefined);
-  const { due, sizes } = await cache.getOrCompute("key", () => ({ ...order, count: 7n }));
+test("computed tags are stored, and read as an ordinary date and set", async () => {
+  const { due, sizes } = await cache.getOrCompute("key", () => order);
   assert.deepEqual([await cache.exists("key"), due, sizes], [true, new Date(PRECISE), new Set([1])]);
   for (const read of [due, sizes]) assert.deepEqual([read instanceof Tagged, Reflect.ownKeys(read)], [false, []]);
 });

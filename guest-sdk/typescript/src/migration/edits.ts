@@ -20,14 +20,14 @@ export interface Edits {
 type Decide = (field: Field, parsedOwner: unknown) => Fate;
 
 /** `before` is what `parse` has made of `stored`, and `after` what the function has made of that. */
-export function editsOf(parse: Parse, stored: Copy, before: Copy, after: Copy): Edits | undefined {
+export function editsOf(parse: Parse, stored: Copy, before: Copy, after: Copy, keepsRead: boolean): Edits | undefined {
   const [old, parsed] = [stored(), before()];
   const missing = new Map<Field, unknown>();
   const edits = compare(old, parsed, (field, parsedOwner) => (missing.set(field, parsedOwner), "ignored"));
   if (missing.size === 0) return edits;
   const replaced = replacedVariants(parse, parsed, before, after);
   const dropped = new Map<object, Map<unknown, Fate>>();
-  for (const [field, found] of fatesOf([...missing.keys()], parse, old, stored)) {
+  for (const [field, found] of fatesOf([...missing.keys()], parse, old, stored, keepsRead)) {
     const fate = replaced.has(missing.get(field)) ? "used" : found;
     if (fate !== "ignored") dropped.set(field.owner, (dropped.get(field.owner) ?? new Map<unknown, Fate>()).set(field.key, fate));
   }

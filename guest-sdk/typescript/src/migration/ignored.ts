@@ -13,8 +13,8 @@ export interface Field {
   isCopied: boolean;
 }
 
-/** What `parse` does with a field that it does not return. A discarded one is read without effect, as an unknown value of an enum can be. */
-export type Fate = "ignored" | "used" | "discarded" | "unclear";
+/** What `parse` does with a field that it does not return. */
+export type Fate = "ignored" | "used" | "unclear";
 
 /** Parses a copy. `prepare` first gets a function that finds the objects of the stored value in that copy. */
 type Trial = (prepare: (twinOf: (owner: object) => object) => void) => unknown;
@@ -28,7 +28,8 @@ const MAX_EFFECTS = { unread: 64, read: 8 };
 /** The name of a field that no program knows. */
 const PROBE = "bellwether:probe";
 
-export function fatesOf(fields: Field[], parse: Parse, stored: unknown, copy: Copy): Map<Field, Fate> {
+/** With `keepsRead`, a field that is read without effect counts as ignored. An unknown value of an enum can be one. */
+export function fatesOf(fields: Field[], parse: Parse, stored: unknown, copy: Copy, keepsRead: boolean): Map<Field, Fate> {
   const places = new Map(Array.from(objectsOf(stored), (object, at) => [object, at]));
   const trial: Trial = (prepare) => {
     const value = copy();
@@ -41,18 +42,18 @@ export function fatesOf(fields: Field[], parse: Parse, stored: unknown, copy: Co
   const isRead = (field: Field) => (uses.get(field) ?? 0) > (blind.get(field.owner) ?? 0);
   const fates = new Map(fields.map((field): [Field, Fate] => [field, "used"]));
   const hasEffect = effectTest(trial);
-  const sort = (some: Field[], withoutEffect: Fate, limit: number) => {
+  const sort = (some: Field[], limit: number) => {
     const open = [byName(some)];
     for (let names = open.pop(), effects = 0; names?.length; names = open.pop()) {
       const [group, half] = [names.flat(), names.length >> 1];
-      if (!hasEffect(group)) group.forEach((field) => fates.set(field, withoutEffect));
+      if (!hasEffect(group)) group.forEach((field) => fates.set(field, "ignored"));
       else if (half === 0) effects++;
       else if (effects < limit) open.push(names.slice(half), names.slice(0, half));
       else group.forEach((field) => fates.set(field, "unclear"));
     }
   };
-  sort(fields.filter((field) => !isRead(field)), "ignored", MAX_EFFECTS.unread);
-  sort(fields.filter((field) => isRead(field) && !field.isCopied), "discarded", MAX_EFFECTS.read);
+  sort(fields.filter((field) => !isRead(field)), MAX_EFFECTS.unread);
+  if (keepsRead) sort(fields.filter((field) => isRead(field) && !field.isCopied), MAX_EFFECTS.read);
   return fates;
 }
 

@@ -17,7 +17,7 @@ const NAME = "bellwether-warm-up";
 export function addCacheStep(type: typeof Cache): void {
   steps.push(async () => {
     const cache = new type(NAME);
-    // They have to be plain data, because other values can make a cache warn.
+    // They have to be plain data, because a cache can refuse other values.
     const values = [41, { name: NAME, price: 2.5, sizes: [1, 1000], isSold: true, note: null }];
     for (const value of values) {
       // The answers are a hit and a miss in turn.

@@ -176,9 +176,9 @@ test("time limit that nobody clears does not keep an instance", async () => {
   assert.ok(instances < 25, `${instances} instances were created`);
 });
 
-test("computed value is stored with the serializer that the platform has chosen", async () => {
-  assert.deepEqual(JSON.parse(await get("/types/json")), ["number 7", "number 7"]);
-  await logged(/"json" stores a value that comes back changed: `value\.id` is a bigint/);
+test("computed value is stored only if the serializer that the platform has chosen keeps it", async () => {
+  assert.deepEqual(JSON.parse(await get("/types/json")), ["bigint 7", "bigint 8"]);
+  await logged(/"json" cannot store a value, so each call computes it: `value\.id` is a bigint/);
   assert.deepEqual(JSON.parse(await get("/types/postcard")), ["bigint 7", "bigint 7"]);
 });
 
