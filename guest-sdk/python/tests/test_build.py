@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bellwether_guest._project import project_files
+from bellwether_guest._project import project_files, withheld
 
 SECRETS = [".env", "prod.env", "server.KEY", "id_rsa", "bellwether.toml", "instance/config.py", "static/.env", "static/.git/config", "static/id.pem"]
 
@@ -39,6 +39,14 @@ def packed(root, files):
 def test_secrets_stay_out(tmp_path, added):
     public = ["app.py", "static/.well-known/security.txt"]
     assert packed(tmp_path, dict.fromkeys(SECRETS + public, "") | {".componentignore": added}) == public
+
+
+def test_build_must_not_read_what_may_have_secrets(tmp_path):
+    private = [*SECRETS, "local.py", "own.py"]
+    public = ["app.py", "unlisted.csv", "tests/warm.py", "added.pem", "build/entry/files.pickle", ".venv/pyvenv.cfg"]
+    write(tmp_path, dict.fromkeys(private + public, "") | {".gitignore": "local.py\nbuild/", ".componentignore": "own.py\n!added.pem"})
+    write(tmp_path, {"keys.py": f'KEY = "AGE-SECRET-KEY-1{"A" * 58}"'})
+    assert withheld(tmp_path, [*private, *public, "keys.py", "gone"]) == [*private, "keys.py"]
 
 
 def test_secret_is_packed_by_its_whole_path(tmp_path):

@@ -495,6 +495,20 @@ def test_sdk_warm_up_runs_no_code_of_the_author_and_leaves_nothing(redis, tmp_pa
     assert len(set(numbers)) == 4
 
 
+def test_build_fails_for_a_secret_at_the_top_of_a_module(tmp_path):
+    shutil.copytree(ROOT / "cli/templates/wit/plugin", tmp_path / "wit")
+    shutil.copytree(ROOT / "wit/sync", tmp_path / "wit/deps/sync")
+    top = "import secrets, local\nKEY = secrets.token_hex()\nopen(__file__.replace('app.py', '.env')).read()"
+    files = {"app.py": PLUGIN.format(imports=top, result="KEY"), ".env": "A=1", "local.py": "", ".gitignore": "local.py"}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    built = build(tmp_path, "--world", "plugin")
+    assert built.returncode == 1 and re.search(r'(?s)app.py", line 5.*a random value is drawn.*--shared-random', built.stderr), built.stderr
+    built = build(tmp_path, "--world", "plugin", "--shared-random")
+    assert built.returncode == 1 and "the build has read .env, local.py, whose data" in built.stderr, built.stderr
+    assert not list(tmp_path.rglob("*.wasm"))
+
+
 PLUGIN = """
 import logging
 from bellwether_guest import setting

@@ -33,12 +33,18 @@ def project_files(root: Path, data: list[str] | None = None) -> list[Path]:
     """The files to pack: modules, and what the patterns in `data` match, or all without those. Also prints them, and what stays out."""
     project = _Project(root.resolve(), data)
     files = list(project.walk(project.root, (project.root,)))
+    _report("warning: correct these lines of .componentignore, which match nothing", project.wrong_lines)
     _report("packed", _by_folder(files))
     _report("left out (see .componentignore in the SDK's manual)", project.left_out)
     _report("left out for a private key (see .componentignore in the SDK's manual)", project.keys)
-    _report("warning: the component still gets the private key of a module that the build imports", (n for n in project.keys if n.endswith(".py")))
     _report("left out (list data after --data in build.sh)", (name for name in _by_folder(project.unlisted) if name not in _USUAL))
     return [root / file for file in files]
+
+
+def withheld(root: Path, read: Iterable[str]) -> list[str]:
+    """Those of the files that stay out because they may have secrets. A build that has read one keeps its data in the component's memory."""
+    project = _Project(root.resolve(), None)
+    return [name for name in read if project.withholds(project.root / name)]
 
 
 def _by_folder(files: list[Path]) -> list[str]:
@@ -58,7 +64,7 @@ class _Project:
         self.keys: list[str] = []
         self.unlisted: list[Path] = []
         lines = read_lines(root / ".componentignore")
-        _report("warning: correct these lines of .componentignore, which match nothing", (line for line in lines if not is_pattern(line)))
+        self.wrong_lines = [line for line in lines if not is_pattern(line)]
         self._own = GitIgnoreSpec.from_lines(filter(is_pattern, lines))
         # A pattern or a parent folder is not enough to add a secret.
         self._named = {root / line[1:].strip().strip("/") for line in lines if line.startswith("!")}
@@ -84,6 +90,16 @@ class _Project:
             else:
                 yield Path(name)
 
+    def withholds(self, path: Path) -> bool:
+        steps = [step for step in (*reversed(path.parents), path) if self.root in step.parents]
+        # The build's own files and the installed packages are not the project's.
+        if not path.is_file() or steps[0].name in ("build", "vendor") or any((step / "pyvenv.cfg").exists() for step in steps):
+            return False
+        # Tests are left out only for their size, and a warm-up can use them.
+        is_test = _TOOLS.match_file(pattern_name(path, self.root)) and not any(map(self._is_secret, steps))
+        is_allowed = is_test or all(self._allows(step) and self._allows_target(step, Path(os.path.realpath(step))) for step in steps)
+        return not is_allowed or (path not in self._named and has_private_key(path))
+
     def _allows_target(self, path: Path, target: Path) -> bool:
         if target == path or path in self._named:
             return True
@@ -94,13 +110,16 @@ class _Project:
 
     def _allows(self, path: Path) -> bool:
         """Judges a file or folder whose parent is allowed."""
-        name = pattern_name(path, self.root)
-        # Flask keeps the configuration of an installation in `instance/`.
-        is_secret = name == "instance/" or (path.name != ".well-known" and any(fnmatchcase(path.name.lower(), secret) for secret in _SECRETS))
-        if is_secret and path not in self._named:
+        if self._is_secret(path):
             return False
+        name = pattern_name(path, self.root)
         is_left_out = self._own.check_file(name).include
         return not (_TOOLS.match_file(name) or path in self._ignored if is_left_out is None else is_left_out)
+
+    def _is_secret(self, path: Path) -> bool:
+        has_name = path.name != ".well-known" and any(fnmatchcase(path.name.lower(), secret) for secret in _SECRETS)
+        # Flask keeps the configuration of an installation in `instance/`.
+        return (has_name or pattern_name(path, self.root) == "instance/") and path not in self._named
 
     def _is_wanted(self, name: str) -> bool:
         return self._data is None or name.endswith(".py") or self._data.match_file(name) or self._own.check_file(name).include is False

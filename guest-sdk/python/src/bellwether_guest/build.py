@@ -23,7 +23,7 @@ from ._git import read_lines
 from ._imports import all_imports, required_imports
 from ._lacks import Lack
 from ._packages import Package, Site
-from ._project import project_files
+from ._project import project_files, withheld
 from ._report import PACKAGES, PROJECT
 from ._snapshot.files import Packed, pack
 from ._wit import Tool, check_requests, write_bindings
@@ -33,6 +33,7 @@ __all__: list[str] = []
 _BUILD = Path("build")
 _WARM_UP_FAILURE = "build/entry/warm-up-failure.txt"
 _LACK = "build/entry/lack.txt"
+_READ = "build/entry/read.txt"
 
 # No module of the SDK can be the entry: the first import would compile much of the standard library before the cache is set.
 _ENTRY = f"""import sys
@@ -42,7 +43,8 @@ import warnings
 warnings.filterwarnings("ignore", category=SyntaxWarning, module=".*wit_world")
 from bellwether_guest._snapshot import load_app
 sys.modules[__name__] = load_app(
-    "{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt", {{!a}}, "{PROJECT}/{_WARM_UP_FAILURE}", "{PROJECT}/{_LACK}"
+    "{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt", {{!a}}, "{PROJECT}/{_WARM_UP_FAILURE}", "{PROJECT}/{_LACK}",
+    "{PROJECT}/{_READ}", {{!a}},
 )
 """
 
@@ -92,10 +94,10 @@ def _pack(project: list[Path], site: Site, packages: list[Package]) -> dict[str,
     return files | {f"{PACKAGES}/{file}": pack(str(site.folder / file)) for file in site.files_of(packages)}
 
 
-def _write_entry(files: dict[str, Packed], extensions: Extensions, late_modules: list[str], warm_up: list[str]) -> None:
+def _write_entry(files: dict[str, Packed], extensions: Extensions, late_modules: list[str], entry: str) -> None:
     (_BUILD / "entry").mkdir(parents=True, exist_ok=True)
     (_BUILD / "entry/files.pickle").write_bytes(pickle.dumps((files, extensions.for_component(), late_modules), protocol=5))
-    (_BUILD / "entry/bellwether_entry.py").write_text(_ENTRY.format(warm_up))
+    (_BUILD / "entry/bellwether_entry.py").write_text(entry)
     for report in (_WARM_UP_FAILURE, _LACK):
         Path(report).unlink(missing_ok=True)
     # Python compares only the size and the second of a source, which two quick edits can share.
@@ -121,10 +123,10 @@ def _componentize(tool: Tool, output: Path) -> None:
         raise
 
 
-def _build(tool: Tool, files: dict[str, Packed], extensions: Extensions, late_modules: list[str], warm_up: list[str], output: Path) -> None:
+def _build(tool: Tool, files: dict[str, Packed], extensions: Extensions, late_modules: list[str], entry: str, output: Path) -> None:
     def attempt() -> None:
         while True:
-            _write_entry(files, extensions, late_modules, warm_up)
+            _write_entry(files, extensions, late_modules, entry)
             try:
                 return _componentize(tool, output)
             except SystemExit as failure:
@@ -149,6 +151,13 @@ def _repair(extensions: Extensions, report: str) -> None:
         return
     explanation = lack.explain(extensions.site, problem)
     sys.exit(f"{report.rstrip()}\n\nerror: {explanation}" if explanation else report)
+
+
+def _refuse_withheld_files(component: Path) -> None:
+    if names := withheld(Path(), filter(None, os.fsdecode(Path(_READ).read_bytes()).split("\0"))):
+        component.unlink()
+        problem = f"the build has read {', '.join(names)}, whose data would be in the component although the file is left out"
+        sys.exit(f"error: {problem}: take a secret from `setting` in a function. If the data may be public, add `!{names[0]}` to .componentignore")
 
 
 def _size_warnings(component: Path) -> list[str]:
@@ -188,6 +197,7 @@ def _main() -> None:
         metavar="/PATH|MODULE:FUNCTION",
         help="paths to request and functions to call during the build, with locks and caches in memory, so that new instances are faster",
     )
+    parser.add_argument("--shared-random", action="store_true", help="let the top of a module draw random values, which all instances share")
     options = parser.parse_args()
     # Python would handle Ctrl-C only after the tool has ended.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
@@ -204,7 +214,8 @@ def _main() -> None:
     files, extensions = _pack(project, site, packages), Extensions(site)
     extensions.provide_for(required_imports(Path()))
     unfinished = _BUILD / f"{os.getpid()}.wasm"
-    _build(tool, files, extensions, _late_modules(project, packages), options.warm_up, unfinished)
+    _build(tool, files, extensions, _late_modules(project, packages), _ENTRY.format(options.warm_up, options.shared_random), unfinished)
+    _refuse_withheld_files(unfinished)
     sys.stderr.writelines(f"warning: {warning}\n" for warning in extensions.warnings() + _size_warnings(unfinished))
     sys.stderr.write((_BUILD / "entry/warnings.txt").read_text("utf-8"))
     shutil.move(unfinished, options.output)

@@ -13,14 +13,15 @@ import sys
 import tempfile
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from types import ModuleType
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
 from .._report import PROJECT, print_exception
 from . import environment, files, late_imports, threads
 from .compiled import CompiledModules
 from .failures import noting_what_lacks
+from .patching import replace_everywhere
+from .randomness import refusing_random_values
 from .sdk_warm_up import warm_up_sdk
 from .seeds import seeding_in_each_instance
 from .world import CheckedApp
@@ -32,26 +33,31 @@ _LIBRARY, _BINDINGS = "/python", ("/world", "/bundled")
 _LEFT_OUT = {"__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo", "venv"}
 
 
-def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str, lack: str) -> CheckedApp:
+def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str, lack: str, read: str, shares_random: bool) -> CheckedApp:
     """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages, the extensions,
     and the modules that calls would import.
 
     `warnings` is a file to write, because componentize-py shows the output of this code only if the build fails. `targets` are those of
-    `--warm-up`, and the file `failure` gets the reason if the warm-up fails. The file `lack` says what an import has missed.
+    `--warm-up`, and the file `failure` gets the reason if the warm-up fails. The file `lack` says what an import has missed. The file `read`
+    gets the paths of the project that the build has read.
     """
     kept = files.Files()
     own, (linked, missing), late_modules = _load(packed)
     for part in (own, _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
         kept.add(part)
-    _replace({**kept.replacements(), **threads.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
+    replace_everywhere({**kept.replacements(), **threads.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
     environment.watch()
     # componentize-py prints through this hook what an export raises.
     sys.excepthook = lambda _kind, error, _stack: print_exception(error)
     warm_up_sdk()
     compiled = CompiledModules(linked, missing)
     sys.meta_path.insert(0, compiled)
-    with noting_what_lacks(compiled, lack), _noting_host_calls(), _refusing_bind(), seeding_in_each_instance():
+    no_random = nullcontext() if shares_random else refusing_random_values(PROJECT)
+    with noting_what_lacks(compiled, lack), _noting_host_calls(), _refusing_bind(), seeding_in_each_instance(), no_random:
         app = CheckedApp(importlib.import_module("app"))
+        # The top of a step's module stays in the component too.
+        for target in (target for target in targets if not target.startswith("/")):
+            importlib.import_module(target.partition(":")[0])
         for module in late_modules:
             if module.partition(".")[0] in sys.modules:
                 with suppress(ImportError):
@@ -59,6 +65,10 @@ def load_app(packed: str, warnings: str, targets: Sequence[str], failure: str, l
     differences = list(app.differences())
     if targets:
         _warm_up(list(targets), failure)
+    modules = (getattr(module, "__dict__", {}).get("__file__") for module in list(sys.modules.values()))
+    paths = {*kept.end_noting(), *(path for path in modules if isinstance(path, str))}
+    with open(read, "wb") as names:
+        names.write(b"\0".join(os.fsencode(path.removeprefix(f"{PROJECT}/")) for path in sorted(paths) if path.startswith(f"{PROJECT}/")))
     with open(warnings, "w", encoding="utf-8") as file:
         file.writelines(f"warning: {warning}\n" for warning in (*differences, *sorted(threads.early_warnings)))
     # `strptime` would otherwise compile this module in each instance.
@@ -156,11 +166,3 @@ def _or_in_memory(temporary_file: Callable[..., Any]) -> Callable[..., Any]:
             return io.BytesIO() if "b" in mode else io.TextIOWrapper(io.BytesIO(), encoding, options.get("errors"), newline)
 
     return create
-
-
-def _replace(functions: dict[Any, Any]) -> None:
-    """Replaces functions under all their names, as `io.open` is also `open`, and modules have imported it."""
-    by_id = {id(old): new for old, new in functions.items()}
-    for module in list(sys.modules.values()):
-        if isinstance(module, ModuleType):
-            vars(module).update({name: by_id[id(value)] for name, value in vars(module).items() if id(value) in by_id})

@@ -31,6 +31,13 @@ class Files:
     def __init__(self) -> None:
         self._files: dict[str, Packed] = {}
         self._folders: dict[str, set[str]] = {}
+        # The files that the build has opened in its folders.
+        self._opened: set[str] | None = set()
+
+    def end_noting(self) -> set[str]:
+        """Returns the absolute paths of the files that were opened to be read."""
+        opened, self._opened = self._opened or set(), None
+        return opened
 
     def add(self, files: dict[str, Packed]) -> None:
         self._files.update(files)
@@ -58,7 +65,10 @@ class Files:
         @functools.wraps(real)
         def function(*args: Any, **kwargs: Any) -> Any:
             try:
-                return real(*args, **kwargs)
+                result = real(*args, **kwargs)
+                if self._opened is not None and isinstance(result, io.IOBase) and result.readable():
+                    self._note(args[0] if args else kwargs["file"])
+                return result
             except FileNotFoundError as error:
                 given = args[0] if args else kwargs.get("file", kwargs.get("path", "."))
                 if kwargs.get("dir_fd") is not None or (found := self._find(given)) is None:
@@ -67,6 +77,10 @@ class Files:
             return fallback(found, os.fspath(given), *args[1:], **kwargs)
 
         return function
+
+    def _note(self, given: Any) -> None:
+        if self._opened is not None and not isinstance(given, int):
+            self._opened.add(posixpath.abspath(os.fsdecode(given)))
 
     def _open(self, path: str, given: str, /, mode: str = "r", buffering: int = -1, *text: Any, **options: Any) -> Any:
         if path in self._folders:

@@ -1,9 +1,12 @@
-"""Replaces attributes for a while. `unittest.mock` would stay in the component, with all that it imports."""
+"""Replaces attributes and functions. `unittest.mock` would stay in the component, with all that it imports."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import ModuleType
+from typing import Any
 
 
 @contextmanager
@@ -19,3 +22,11 @@ def patched(owner: object, **attributes: object) -> Iterator[None]:
                 setattr(owner, name, before[name])
             else:
                 delattr(owner, name)
+
+
+def replace_everywhere(functions: dict[Any, Any]) -> None:
+    """Replaces functions under all their names, as `io.open` is also `open`, and modules have imported it."""
+    by_id = {id(old): new for old, new in functions.items()}
+    for module in list(sys.modules.values()):
+        if isinstance(module, ModuleType):
+            vars(module).update({name: by_id[id(value)] for name, value in vars(module).items() if id(value) in by_id})

@@ -11,11 +11,18 @@ from typing import Any
 
 from .._settings import is_building
 
+# By their ids, because a subclass need not be hashable.
+_seeded: weakref.WeakValueDictionary[int, random.Random] = weakref.WeakValueDictionary()
+
+
+def has_seed(generator: random.Random) -> bool:
+    """Whether the build has given it a fixed seed or state, so that its numbers follow from the source."""
+    return id(generator) in _seeded
+
 
 @contextmanager
 def seeding_in_each_instance() -> Iterator[None]:
     """componentize-py calls `random.seed` at the start of an instance, which reaches only the module's own generator."""
-    # By their ids, because a subclass need not be hashable.
     unseeded: weakref.WeakValueDictionary[int, random.Random] = weakref.WeakValueDictionary()
     kind: Any = random.Random
     seed, setstate, seed_module = kind.seed, kind.setstate, random.seed
@@ -24,16 +31,24 @@ def seeding_in_each_instance() -> Iterator[None]:
         seed(self, a, version)
         if a is None:
             unseeded[id(self)] = self
+            _seeded.pop(id(self), None)
         else:
             unseeded.pop(id(self), None)
+            _seeded[id(self)] = self
 
     def noted_setstate(self: random.Random, state: object) -> None:
         setstate(self, state)
         unseeded.pop(id(self), None)
+        _seeded[id(self)] = self
 
     @functools.wraps(seed_module)
-    def seed_all(*arguments: Any, **options: Any) -> None:
-        seed_module(*arguments, **options)
+    def seed_all(a: Any = None, version: int = 2) -> None:
+        seed_module(a, version)
+        shared = vars(random)["_inst"]
+        if a is None:
+            _seeded.pop(id(shared), None)
+        else:
+            _seeded[id(shared)] = shared
         while unseeded and not is_building():
             seed(unseeded.popitem()[1])
 
