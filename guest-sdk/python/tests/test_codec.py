@@ -2,11 +2,13 @@
 
 import enum
 import gc
+import re
 import subprocess
 import sys
 import time
 from dataclasses import dataclass, fields, replace
 from datetime import date
+from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,7 @@ from hypothesis import given, settings
 
 from bellwether_guest import EncodeError
 from bellwether_guest._attempt import Attempt
+from bellwether_guest._paths import walk
 from bellwether_guest._values import encode, encode_exact
 
 
@@ -26,6 +29,10 @@ from bellwether_guest._values import encode, encode_exact
 def test_case(name, setup):
     command = [sys.executable, "-B", "-c", f"import sys; {setup}; import codec_cases; codec_cases.{name}(None)"]
     subprocess.run(command, cwd=Path(__file__).with_name("guest"), check=True)
+
+
+def parts(value):
+    return [part for part, _ in walk(value) if isinstance(part, (re.Pattern, IPv6Address))]
 
 
 @settings(max_examples=400)
@@ -37,6 +44,9 @@ def test_plain_form_has_the_bytes_of_cbor2(value):
     try:
         expected = cbor2.dumps(value, default=simplify)
     except (TypeError, cbor2.CBOREncodeError):
+        expected = None
+    # cbor2 would drop the flags of a pattern, and the scope of an address.
+    if expected is None or any(getattr(part, "scope_id", None) or part == re.compile("a", re.IGNORECASE) for part in parts(value)):
         with pytest.raises(EncodeError):
             encode(value)
     else:
@@ -51,7 +61,7 @@ class Row:
 
 
 def updated(data, function, wanted):
-    return Attempt(function, data, None, wanted, plain=False, replace=False).encode(may_be_exact=True)[0]
+    return Attempt(function, data, None, wanted, plain=False, replace=False).encode(may_be_exact=True, secrets=False)
 
 
 def test_update_knows_the_copy_of_an_item_with_a_default():
@@ -61,15 +71,16 @@ def test_update_knows_the_copy_of_an_item_with_a_default():
 
 
 @pytest.mark.parametrize("later", ["ff", "81 ff", "c6 ff", "82 ff 01", "9f d9d9f7 ff"])
-def test_update_of_a_value_with_a_stray_break_is_a_get_and_a_set(later):
+def test_update_cannot_keep_an_unknown_field_with_a_stray_break(later):
     """cbor2 takes the break for an item, so `get` reads such a value."""
     row = {"id": 1, "day": date(2026, 1, 2), "note": ""}
     data = encode(row | {"later": None})[:-1] + bytes.fromhex(later)
-    assert updated(data, lambda old: replace(old, id=2), Row) == encode(row | {"id": 2})
+    with pytest.raises(EncodeError, match="`later`"):
+        updated(data, lambda old: replace(old, id=2), Row)
 
 
 @pytest.mark.parametrize("form", [encode, encode_exact])
-@pytest.mark.parametrize("wanted", [Any, tuple[list[Row], dict[str, int]]])
+@pytest.mark.parametrize("wanted", [Any, list[list[Row] | dict[str, int]]])
 def test_update_takes_linear_time(form, wanted):
     """An update decodes, converts, encodes and merges."""
 

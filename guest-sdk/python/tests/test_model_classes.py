@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 import pytest
 from pydantic import BaseModel, Field, SecretStr, create_model
 
-from bellwether_guest import Cache, _host
+from bellwether_guest import Cache, DecodeError, EncodeError, _host
 
 pytestmark = pytest.mark.filterwarnings("error")
 
@@ -58,7 +58,8 @@ def test_entry_without_a_tag_is_computed_again_only_if_it_fits_several_members()
     # A stored `Declined(order=7)` without its tag, as `stored.txt` has one.
     cache._handle.set([("a", bytes.fromhex("a1656f7264657207"))], _host.cache.SetOptions(content=None, expire=None, tags=[], extension=None))
     assert cache.get_or_compute("a", never, type=Pending | Declined) == Declined(order=7)
-    assert cache.get("a", type=Paid | Pending | Declined) == Paid(order=7)
+    with pytest.raises(DecodeError, match="fits both Paid and Declined"):
+        cache.get("a", type=Paid | Pending | Declined)
     for compute in (lambda: Declined(order=7), never):
         assert cache.get_or_compute("a", compute, type=Paid | Pending | Declined) == Declined(order=7)
 
@@ -93,21 +94,24 @@ def test_entry_without_a_tag_is_computed_once_if_only_one_member_has_a_tag(membe
     own, wanted = Cache("mixed", **options), members[0] | members[1]
     entry = {"order": 7} if Paid in members else {"body": "a"}
     own.set("a", entry)
-    assert own.get("a", type=wanted) == members[0](**entry)
+    with pytest.raises(DecodeError, match="fits both"):
+        own.get("a", type=wanted)
     value, calls = members[computed](**entry), []
     for _ in range(2):
         assert own.get_or_compute("a", lambda: calls.append(1) or value, type=wanted) == value
     assert (len(calls), own.get("a", type=wanted), own.get("a")) == (1, value, value.model_dump())
 
 
-def test_first_member_that_fits_takes_an_entry_unless_it_would_ignore_a_tag():
+def test_member_does_not_take_an_entry_whose_keys_fit_a_later_one_better():
     class Parcel(BaseModel):
         order: int
         grams: int = 0
         is_sent: bool = False
 
     cache.set("a", {"order": 7, "grams": 1})
-    assert cache.get("a", type=Refund | Parcel) == cache.get_or_compute("a", never, type=Refund | Parcel) == Refund(order=7)
+    assert cache.get("a", type=Parcel | Refund) == Parcel(order=7, grams=1)
+    with pytest.raises(DecodeError, match="fits both"):
+        cache.get("a", type=Refund | Parcel)
     cache.get_or_compute("b", lambda: Declined(order=7), type=Declined)
     assert cache.get("b", type=Refund | Declined) == cache.get_or_compute("b", never, type=Refund | Declined) == Declined(order=7)
 
@@ -202,17 +206,23 @@ GIVEN = pytest.mark.parametrize("given", [{}, {"size": "small"}, {"size": "large
 
 @GIVEN
 def test_field_keeps_its_class_whatever_its_value(given):
-    value = Settings(**given)
+    value, cache = Settings(**given), Cache("classes", secrets=True)
     cache.set("set", value)
     cache.get_or_compute("computed", lambda: value, type=Settings)
     assert list(map(outline, cache.get_many(["set", "computed"], type=Settings))) == [outline(value)] * 2
 
 
-@GIVEN
-def test_serializer_without_the_exact_form_still_takes_such_a_model(given, plain_cache):
+@pytest.mark.parametrize("given", [{}, {"size": "large"}, {"colours": [Colour.RED, "red"]}])
+def test_serializer_without_the_exact_form_takes_a_model_that_comes_back_equal(given, plain_cache):
     value = Settings(**given)
     plain_cache.set("a", value)
     assert plain_cache.set_if_absent("b", value) and plain_cache.get("a") == plain_cache.get("b")
+
+
+def test_serializer_without_the_exact_form_refuses_a_model_that_comes_back_changed(plain_cache):
+    with pytest.raises(EncodeError, match="the Size at `size` would come back as str.*plain=True"):
+        plain_cache.set("a", Settings(size="small"))
+    assert not plain_cache.exists("a")
 
 
 SCALARS = [

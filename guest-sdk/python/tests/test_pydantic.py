@@ -23,7 +23,7 @@ from bellwether_guest._values import encode_computed, is_exact
 pytestmark = pytest.mark.filterwarnings("error")
 
 T = TypeVar("T")
-cache = Cache("models")
+cache = Cache("models", secrets=True)
 
 
 class Size(enum.Enum):
@@ -416,12 +416,12 @@ def test_update_refuses_a_model_that_it_could_not_read_again():
         cache.update("a", lambda item: item, default=ITEM)
 
 
-def test_update_warns_of_a_private_attribute_that_it_loses():
+def test_update_refuses_to_lose_a_private_attribute():
     def use(old):
         old._uses += 1
         return old
 
-    with pytest.warns(RuntimeWarning, match="comes back changed"):
+    with pytest.raises(EncodeError, match="`_uses`"):
         cache.update("a", use, Derived(name="a"), type=Derived)
 
 

@@ -185,10 +185,10 @@ def test_entry_cannot_choose_a_class(name):
         decode(prefix + cbor2.dumps(cbor2.CBORTag(27, [name, "true"])))
 
 
-def test_refused_exact_form_is_stored_plain_with_one_warning(plain_cache):
-    with pytest.warns(RuntimeWarning, match="`type=`") as caught:
-        results = [plain_cache.get_or_compute_many(["a", "b", "c"], compute) for compute in (lambda _: [(1,), 2, Pair(3, 4)], never)]
-    assert results == [[[1], 2, [3, 4]]] * 2
+def test_refused_exact_form_is_returned_with_one_warning(plain_cache):
+    with pytest.warns(RuntimeWarning, match="is not stored.*`type=`") as caught:
+        assert repr(plain_cache.get_or_compute_many(["a", "b", "c"], lambda _: [(1,), 2, Pair(3, 4)])) == repr([(1,), 2, Pair(3, 4)])
+    assert plain_cache.get_many(["a", "b", "c"]) == [None, 2, None]
     assert len(caught) == 1
 
 
@@ -199,10 +199,10 @@ def test_value_without_a_right_plain_form_is_returned_unchanged(plain_cache, wan
     assert not plain_cache.exists("a")
 
 
-def test_local_named_tuple_is_stored_plain():
+def test_local_named_tuple_is_returned_and_not_stored():
     local = namedtuple("Local", "a")
     with pytest.warns(RuntimeWarning, match="`type=`"):
-        assert cache.get_or_compute("a", lambda: local(1)) == cache.get("a") == [1]
+        assert cache.get_or_compute("a", lambda: local(1)) == local(1) and not cache.exists("a")
 
 
 class Grade(str, Enum):
@@ -213,8 +213,8 @@ class Grade(str, Enum):
     ("wanted", "value", "plain"),
     [(Grade, Grade.GOOD, "a"), (HTTPStatus, HTTPStatus.OK, 200), (Counter, Counter("a"), {"a": 1}), (defaultdict[str, int], defaultdict(int), {})],
 )
-def test_subclass_of_plain_data_is_cached_and_needs_its_type_to_stay(plain_cache, wanted, value, plain):
-    with pytest.warns(RuntimeWarning, match="StrEnum its value"):
-        untyped = [plain_cache.get_or_compute("a", compute) for compute in (lambda: value, never)]
+def test_subclass_of_plain_data_needs_its_type_to_be_stored(plain_cache, wanted, value, plain):
+    with pytest.warns(RuntimeWarning, match="is not stored"):
+        untyped = [plain_cache.get_or_compute("a", lambda: value), plain_cache.get("a")]
     typed = [plain_cache.get_or_compute("b", compute, type=wanted) for compute in (lambda: value, never)]
-    assert repr(untyped + typed) == repr([plain, plain, value, value])
+    assert repr(untyped + typed) == repr([value, None, value, value]) and plain_cache.get("b") == plain

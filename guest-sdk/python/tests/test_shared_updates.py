@@ -77,6 +77,7 @@ def test_update_gives_the_shared_example(row):
         CHANGES[row["change"]](old)
         return old
 
+    # Each example changes its value in place, which loses nothing in Python. So none has the text of an error as its result.
     cache.set("a", repeated(row["stored"], row.get("repeat")))
     cache.update("a", change, type=TYPES[row["type"]])
     assert cache.get("a") == repeated(row.get("python", row["result"]), row.get("repeat"))

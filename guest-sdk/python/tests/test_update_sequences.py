@@ -136,12 +136,18 @@ def step(old, seed):
 
 @pytest.mark.parametrize("form", ["cbor", "json", "exact", "plain", "replace"])
 @pytest.mark.parametrize("kind", [Defaults, Filled, Folded, Normalised, Derived])
-def test_update_equals_get_and_set(kind, form, recwarn):
+@pytest.mark.filterwarnings("error")
+def test_update_equals_get_and_set(kind, form):
     source, wanted = Cache("steps", **{"json": {"serializer": "json"}, "plain": {"plain": True}}.get(form, {})), holder_of(kind)
     options = {"replace": True} if form == "replace" else {}
     for seed in range(12):
         dice = random.Random(seed)
         one, named, paired, *rows = (stored_record(dice, number) for number in dice.sample(range(1, 10), 6))
+        # The exact form cannot merge the items of a tuple.
+        paired = {"count": paired["count"]} if form == "exact" else paired
+        # Nor can an object of that form have the unknown value of an enum.
+        for record in (one, named, *rows) if (kind, form) == (Defaults, "exact") else ():
+            record.pop("plan", None)
         entry = {"one": one, "rows": rows, "named": {"a": named}, "pair": [1, paired], "wait": timedelta(1) if form == "exact" else None}
         source.set_many({"set": entry, "update": entry})
         for day in range(1, 6):
@@ -157,11 +163,6 @@ def test_update_equals_get_and_set(kind, form, recwarn):
                 raw = source.get("update")
                 for record in (raw["one"], *raw["rows"], raw["named"]["a"], raw["pair"][1]):
                     assert record.get("unknown", 0) == record["count"] // 1000, (seed, day)
-    is_changed = kind is Derived and form not in ("exact", "plain")
-    # The merged entry does not read back as the result, which is then written whole.
-    has_lost = kind is Defaults and form == "exact"
-    expected = ["comes back changed"] * is_changed + ["has lost stored data"] * has_lost
-    assert len(recwarn) == len(expected) and all(what in str(warning.message) for what, warning in zip(expected, recwarn))
 
 
 def test_former_field_is_folded_once():

@@ -105,7 +105,7 @@ def test_field_keeps_the_form_of_rust(old, value, new):
         (dict[UUID, int], {str(ID).upper(): 1}, lambda _: {ID: 2, OTHER_ID: 3}, {str(ID).upper(): 2, str(OTHER_ID): 3}),
         (dict[str, Payment], {"x": {"a": 1, "b": 1}}, lambda _: {"y": Payment(3), "x": Payment(2)}, {"y": {"a": 3}, "x": {"a": 2, "b": 1}}),
         (list[Payment], [{"a": 1, "b": 1}, {"a": 1, "b": 2}], lambda old: [Payment(0), *old], [{"a": 0}, {"a": 1, "b": 1}, {"a": 1, "b": 2}]),
-        (list[Payment], [{"a": 1, "b": 1}], lambda old: [Payment(2), *old, *old], [{"a": 2}, {"a": 1, "b": 1}, {"a": 1}]),
+        (list[Payment], [{"a": 1, "b": 1}], lambda old: [Payment(2), *old, *old], [{"a": 2}, {"a": 1, "b": 1}, {"a": 1, "b": 1}]),
         (list[Decimal], ["1.0"], lambda old: [*old, Decimal(2)], ["1.0", "2"]),
         (tuple[int, Decimal], [1, "1.0"], lambda _: (1, Decimal(2)), [1, "2"]),
         (Payment, {"a": "1", "b": 1}, lambda _: Payment(Decimal(2)), {"a": Decimal(2), "b": 1}),
@@ -138,7 +138,8 @@ def test_exact_form_of_typescript_stays_while_a_part_needs_it():
 def test_update_does_not_guess_which_item_a_copy_stands_for():
     entry = dumps([{"a": 1, "x": 1}, {"a": 1, "x": 2}])
     assert updated(entry, lambda old: old[1:], list[Payment]) == dumps([{"a": 1, "x": 2}])
-    assert updated(entry, lambda _: [Payment(1)], list[Payment]) == dumps([{"a": 1}])
+    with pytest.raises(EncodeError, match="replace=True"):
+        updated(entry, lambda _: [Payment(1)], list[Payment])
 
 
 def test_update_warns_once_where_set_stores_another_form(recwarn):
@@ -188,18 +189,20 @@ def test_exact_form_keeps_the_fields_of_a_later_release():
 
 
 @pytest.mark.parametrize(("wanted", "value"), [(Any, [Item("a")]), (dict, Item("a")), (Any, Name("a")), (Decimal, "1"), (type(locked()), locked())])
-def test_value_without_an_exact_form_is_stored_as_by_set(wanted, value):
-    with pytest.warns(RuntimeWarning, match="comes back changed"):
-        assert cache.update("a", lambda _: value, type=wanted) is value
+def test_value_without_an_exact_form_is_stored_only_by_a_plain_cache(wanted, value):
+    with pytest.raises(EncodeError, match="plain=True"):
+        cache.update("a", lambda _: value, type=wanted)
+    assert not cache.exists("a")
+    assert Cache("cases", plain=True).update("a", lambda _: value, type=wanted) is value
     assert stored(cache) == encode(value)
 
 
 @pytest.mark.parametrize(("default", "value"), [((0,), (1,)), ({}, Counter("a")), (None, Size.SMALL), (Level.ONE, Level.ONE)])
-def test_serializer_without_classes_gets_the_plain_form(plain_cache, default, value):
+def test_update_fails_if_the_serializer_would_lose_a_class(plain_cache, default, value):
     calls = []
-    with pytest.warns(RuntimeWarning, match="comes back changed"):
+    with pytest.raises(EncodeError, match="would come back as.*plain=True"):
         plain_cache.update("a", lambda old: calls.append(old) or value, default)
-    assert (stored(plain_cache), calls) == (encode(value), [default])
+    assert (plain_cache.exists("a"), calls) == (False, [default])
 
 
 @pytest.mark.parametrize(
@@ -207,7 +210,6 @@ def test_serializer_without_classes_gets_the_plain_form(plain_cache, default, va
     [
         (Payment | Refund, None, Refund(1)),
         (str | Size, None, Size.SMALL),
-        (float, None, 2**60 + 1),
         (Any, Counter(), Counter("a")),
         (Any, Pair(0, 0), Pair(1, 2)),
         (deque[int], deque(maxlen=1), deque([1], 1)),
@@ -242,8 +244,9 @@ def test_unknown_field_stays_if_a_dictionary_has_the_plain_form_of_a_field():
 
     item = {"name": "a", "size": "s"}
     cache.set("a", {"price": "1.0", "item": item, "x": 1})
-    with pytest.warns(RuntimeWarning, match="comes back changed"):
+    with pytest.raises(EncodeError, match="the str at `price` would come back as Decimal"):
         cache.update("a", lambda old: old | {"price": "1.5"}, type=Priced)
+    Cache("cases", plain=True).update("a", lambda old: old | {"price": "1.5"}, type=Priced)
     assert cache.get("a") == {"price": "1.5", "item": item, "x": 1}
 
 

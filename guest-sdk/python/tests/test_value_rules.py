@@ -146,20 +146,14 @@ def test_type_reads_the_forms_of_rust(cache):
     assert cache.get("row", type=tuple[UUID, Decimal, Path, bytes, set]) == (UUID(int=0), Decimal("1.5"), Path("/a"), b"a", {1})
 
 
-def test_computed_value_without_a_type_loses_its_classes_under_json(pages):
-    """The value changes on a miss as on a hit, and the cache gives one warning.
-
-    - A tuple, also a named one, becomes a list.
-    - `Counter`, `OrderedDict` and `defaultdict` become a `dict`, without a default for missing keys.
-    - A subclass of `str`, `int` or `float` becomes the plain string or number. That includes `Markup`, `IntEnum` and `class Size(str,
-      Enum)`.
-
-    A value that would lose any other enum, or a dataclass, is not stored.
-    """
-    with pytest.warns(RuntimeWarning):
-        assert pages.get_or_compute("a", lambda: ({}, 404)) == [{}, 404]
+def test_computed_value_that_would_lose_its_classes_under_json_is_not_stored(pages):
+    """The cache gives one warning. With `plain=True` the value is stored, and changes on a miss as on a hit."""
+    with pytest.warns(RuntimeWarning, match="is not stored.*the tuple at the top level would come back as list.*plain=True"):
+        assert pages.get_or_compute("a", lambda: ({}, 404)) == ({}, 404)
     assert pages.get_or_compute("b", lambda: ({}, 404), type=tuple[dict, int]) == ({}, 404)
-    assert repr(pages.get_or_compute("c", lambda: defaultdict(int, status=HTTPStatus.OK))) == "{'status': 200}"
+    assert pages.get_or_compute("c", lambda: {"status": HTTPStatus.OK})["status"] is HTTPStatus.OK
+    assert pages.get_many(list("abc")) == [None, [{}, 404], None]
+    assert Cache("pages", serializer="json", plain=True).get_or_compute("a", lambda: ({}, 404)) == pages.get("a") == [{}, 404]
 
 
 def test_update_stores_the_exact_form_unless_the_cache_is_plain():
@@ -186,25 +180,27 @@ def test_update_stores_enums_and_defaultdicts_in_plain_data_as_plain_data(cache)
 def test_update_stores_only_the_fields_of_a_dataclass_with_their_declared_types(cache):
     """With `__post_init__`, an attribute that is no field is stored only if the entry has the exact form.
 
-    The next read derives the attribute again. The cache warns once if that changes the attribute.
+    The next read derives the attribute again. The update fails if its function has given the attribute another value.
     """
     cache.update("cart", lambda _: Cart(("tea",)), type=Cart)
     assert cache.get("cart") == {"items": ["tea"]}  # no tuple, and no size
 
+    for key in ("cart", "new"):
+        cache.update(key, lambda cart: cart.items.append("jam") or cart, Cart(["tea"]), type=Cart)
+        assert cache.get(key, type=Cart).size == 2
+    with pytest.raises(EncodeError, match="`size` is no field.*plain=True"):
+        cache.update("cart", lambda cart: setattr(cart, "size", 9) or cart, type=Cart)
 
-def test_update_refuses_to_lose_an_expected_class(pages):
-    """No form keeps a dataclass that `type` does not name, or any class under `json`. The result then decides what happens.
 
-    - It would become another dataclass or enum, or lose data such as a time zone: `EncodeError`, and nothing is written.
-    - It would lose an expected class, except a built-in class, a number or a string: the same.
-    - It would change in another way, as a tuple becomes a list: it is stored as by `set`, with one warning.
-    """
+def test_update_refuses_to_lose_a_class(pages):
+    """No form keeps a dataclass that `type` does not name, or any class under `json`."""
     visitors = Cache("visitors")
 
     with pytest.raises(EncodeError):
         visitors.update("ann", lambda user: user, default=User("Ann"))  # expects a User, so give type=User
-    with pytest.warns(RuntimeWarning):
-        visitors.update("ann", lambda _: User("Ann"))  # expects no class
+    with pytest.raises(EncodeError):
+        visitors.update("ann", lambda _: User("Ann"))
+    Cache("visitors", plain=True).update("ann", lambda _: User("Ann"))
     assert visitors.get("ann") == {"name": "Ann", "visits": 0}
 
     class Admin(User):
@@ -253,20 +249,21 @@ def test_update_as_a_dict_keeps_only_the_fields_that_it_writes():
 
 
 def test_list_item_keeps_its_unknown_fields_if_it_is_changed_in_place():
-    """An item of a tuple follows the same rule. A record in a set loses its unknown fields if it gets defaults."""
+    """An item of a tuple follows the same rule."""
 
     def visit(team):
         team[0].visits = 1
         return team
 
-    with pytest.warns(RuntimeWarning, match=r"\[\]\.city"):
-        assert "city" not in updated([ANN], lambda old: [replace(old[0], visits=1)], list[User])  # a changed copy
     assert "city" in updated([ANN], visit, list[User])  # a change in place
-    assert "city" not in updated([ANN, {**ANN, "city": "Rome"}], lambda old: [replace(old[0])], list[User])  # which Ann?
+    with pytest.raises(EncodeError, match=r"\[\]\.city"):
+        updated([ANN], lambda old: [replace(old[0], visits=1)], list[User])  # a changed copy
+    with pytest.raises(EncodeError, match=r"\[\]\.city"):
+        updated([ANN, {**ANN, "city": "Rome"}], lambda old: [replace(old[0])], list[User])  # which Ann?
 
 
-def test_value_that_moves_to_another_key_loses_its_unknown_fields():
-    assert "city" not in updated({"guest": ANN}, lambda old: {"owner": old["guest"]}, dict[str, User])
+def test_record_that_moves_to_another_key_keeps_its_unknown_fields():
+    assert "city" in updated({"guest": ANN}, lambda old: {"owner": old["guest"]}, dict[str, User])
 
 
 def test_unknown_fields_stay_while_the_result_fits_the_old_member_of_a_union():
@@ -282,14 +279,14 @@ def test_unknown_fields_stay_while_the_result_fits_the_old_member_of_a_union():
     assert "city" not in updated(ANN, lambda _: Cart([]), User | Cart)  # clearly another member
 
 
-def test_update_that_changes_the_form_writes_the_whole_result():
+def test_update_that_changes_the_form_fails_if_the_entry_has_unknown_fields():
     """The undeclared key `age` needs the exact form."""
 
     class Person(TypedDict):
         name: str
 
-    with pytest.warns(RuntimeWarning):
-        assert "city" not in updated(ANN, lambda old: {**old, "age": 30}, Person)  # an undeclared key
+    with pytest.raises(EncodeError, match="`city`"):
+        updated(ANN, lambda old: {**old, "age": 30}, Person)  # an undeclared key
 
 
 def test_exact_form_keeps_public_attributes_that_are_not_fields(cache):
@@ -302,18 +299,19 @@ def test_exact_form_keeps_public_attributes_that_are_not_fields(cache):
 
 
 @pytest.mark.parametrize("stored", [ANN, ANN | {"wait": timedelta(1)}], ids=["plain", "exact"])
-def test_merged_result_that_reads_back_differently_is_written_whole(stored):
+def test_merged_result_that_reads_back_differently_is_refused(stored):
     @dataclass
     class Resident:
         city: str
         visits: int
 
-    with pytest.warns(RuntimeWarning, match="has lost stored data.*`city`"):
-        assert "city" not in updated(stored, lambda old: replace(old, visits=1), Resident | User)  # would read back as a Resident
+    with pytest.raises(EncodeError, match="`city`"):
+        updated(stored, lambda old: replace(old, visits=1), Resident | User)  # would read back as a Resident
 
 
-def test_value_that_is_nested_over_100_deep_is_written_whole():
+def test_value_that_is_nested_over_100_deep_cannot_keep_unknown_fields():
     deep = []
     for _ in range(101):
         deep = [deep]
-    assert "city" not in updated({**ANN, "deep": deep}, lambda old: replace(old, visits=1), User)
+    with pytest.raises(EncodeError, match="`city`"):
+        updated({**ANN, "deep": deep}, lambda old: replace(old, visits=1), User)

@@ -4,23 +4,29 @@ from __future__ import annotations
 
 import copy
 import dataclasses
-import enum
 import functools
 import inspect
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Callable, Iterator, MutableMapping, MutableSequence, MutableSet
 from contextlib import suppress
 from typing import Any
 
+from . import _secrets
+from ._classes import UnnamedClass
 from ._errors import DecodeError, EncodeError, Error, InvalidError
 from ._foreign import TYPESCRIPT
-from ._losses import DERIVED, UNDECLARED, Loss, losses
+from ._given import encode_set
+from ._losses import DERIVED, Derived, Loss, Losses, described, losses_of
 from ._merge import text_of
 from ._models import is_model
+from ._paths import quoted
 from ._reading import noting
 from ._stored_form import StoredForm
 from ._types import annotation, label, named_classes
-from ._values import EXACT, MISSING, decode, encode, encode_computed, encode_given, is_exact, read_back
+from ._unknown_fields import UnknownFields
+from ._values import EXACT, MISSING, converted, decode, encode, encode_computed, is_exact
+
+_ACCEPT = "or accept the change with the cache's `plain=True`"
 
 
 class Attempt:
@@ -30,6 +36,8 @@ class Attempt:
         self._plain = plain
         with noting() as reading:
             old = _fresh(default) if stored is None else decode(stored, wanted)
+        self._derived = self._derived_in(old)
+        self._unknown = None if replace else UnknownFields(old, reading)
         self._form = None
         if stored is not None and not replace and not (plain and stored.startswith((EXACT, TYPESCRIPT))):
             self._form = StoredForm(stored, old, wanted, reading)
@@ -38,56 +46,94 @@ class Attempt:
         # The function makes a `defaultdict` of its argument itself, and other languages could not read one.
         self._value = dict(self.result) if type(old) is dict and type(self.result) is defaultdict else self.result
 
-    def encode(self, *, may_be_exact: bool) -> tuple[bytes, bool]:
-        """The bytes to store, and whether the result comes back changed. Raises `EncodeError` if that would mislead the next update."""
-        if (data := self._first_form(self._is_equal)) is not None:
-            return data, False
-        # The exact form would freeze what `__post_init__` derives. An entry that has this form may keep data in such attributes.
-        may_derive = self._plain or not is_exact(self.stored or b"")
-        if may_derive and (data := self._first_form(lambda loss: loss == DERIVED or self._is_equal(loss))) is not None:
-            return data, not self._plain
-        if self._plain:
-            return self._plain_form(), False
-        try:
-            data, _ = encode_computed(self._value, self._wanted)
-            if may_be_exact or not is_exact(data):
-                return data, False
-            problem = "returned classes that the cache's serializer cannot keep: give a `type=` that restores them, or choose serializer `cbor`"
-        except DecodeError as error:
-            problem = f"has to return a {label(self._wanted)}: {error.__cause__}"
-        except InvalidError:
-            problem = f"returned a {type(self.result).__name__} that would come back with other classes: name all its classes in `type=`"
-        except EncodeError as error:
-            problem = f"returned what cannot be stored: {error}"
-        # A reader that names the type can still restore such a value, as after a `set`.
-        if (data := self._first_form(self._is_harmless)) is not None:
-            return data, True
-        raise EncodeError(f"the function of `update` {problem}")
-
-    def lost_in(self, data: bytes) -> list[str]:
-        """The paths of the stored data that these bytes should have kept."""
-        return [] if self._form is None else [text_of(path) for path in dict.fromkeys(self._form.lost_in(data))]
+    def encode(self, *, may_be_exact: bool, secrets: bool) -> bytes:
+        """The bytes to store. Raises `EncodeError` if the result would come back changed, or the entry would lose data."""
+        data = self._best_form(may_be_exact)
+        if not secrets:
+            _secrets.refuse(self._value, is_exact=is_exact(data))
+        if not secrets and _secrets.may_be_read_by(self._wanted):
+            # The type can make a model of a dictionary.
+            with suppress(DecodeError):
+                _secrets.refuse(converted(self._value, self._wanted), is_exact=is_exact(data))
+        if paths := self._lost_in(data):
+            remedy = "Declare it in `type=`, change the items of a list in place, or drop it with `replace=True`"
+            raise EncodeError(f"`update` would lose the stored data at {quoted(paths)}, which has no certain place in the result. {remedy}")
+        return data
 
     def differs_from_set(self) -> bool:
         """Whether `set` would store plain data that the type reads as another value."""
-        with suppress(Error), noting() as reading:
-            return bool(losses(self._value, decode(encode(self._value), self._wanted), self._wanted, reading))
+        with suppress(Error):
+            return bool(self._losses(encode(self._value)))
         return False
+
+    def _best_form(self, may_be_exact: bool) -> bytes:
+        if (data := self._first_form(self._is_equal)) is not None:
+            return data
+        if self._plain:
+            return self._plain_form()
+        # The exact form would freeze what `__post_init__` derives. An entry that has this form may keep data in such attributes.
+        if not is_exact(self.stored or b"") and (data := self._first_form(lambda loss: loss == DERIVED or self._is_equal(loss))) is not None:
+            raise self._changed(data, f"declare it as a field, {_ACCEPT}")
+        try:
+            data, _ = encode_computed(self._value, self._wanted)
+        except DecodeError as error:
+            if not isinstance(error.__cause__, UnnamedClass):
+                raise self._misfit(error) from None
+        except InvalidError:
+            pass
+        except EncodeError as error:
+            raise self._changed(None, f"convert it to plain data, {_ACCEPT}", f"returned what cannot be stored: {error}") from None
+        else:
+            if may_be_exact or not is_exact(data):
+                return data
+            remedy = f"give a `type=` that restores it, choose the serializer `cbor`, {_ACCEPT}"
+            raise self._changed(None, remedy, "returned classes that the cache's serializer cannot keep: choose the serializer `cbor`")
+        remedy = "name all its classes in `type=`"
+        raise self._changed(None, f"{remedy}, {_ACCEPT}", f"returned a {type(self.result).__name__} that cannot be read back: {remedy}")
+
+    def _changed(self, data: bytes | None, remedy: str, otherwise: str = "") -> EncodeError:
+        """Names what the plain form would change. The problem is `otherwise` if that form cannot be read at all."""
+        with suppress(EncodeError, DecodeError):
+            if found := {loss: path for loss, path in self._losses(data or encode(self._value)).items() if not self._is_equal(loss)}:
+                return EncodeError(f"the result of `update` cannot be stored, because {described(found)}: {remedy}")
+        return EncodeError(f"the function of `update` {otherwise}")
+
+    def _misfit(self, error: DecodeError) -> EncodeError:
+        """The type may still read the plain form, as `Decimal` reads a text."""
+        return self._changed(None, f"return the class that `type=` names, {_ACCEPT}", f"has to return a {label(self._wanted)}: {error.__cause__}")
+
+    def _lost_in(self, data: bytes) -> list[str]:
+        """The paths of the stored data that these bytes should have kept."""
+        if self._form is not None and (paths := self._form.lost_in(data)):
+            return list(map(text_of, dict.fromkeys(paths)))
+        merged, placed = ((), ()) if self._form is None else self._form.merged_records()
+        return [] if self._unknown is None else list(self._unknown.lost_in(data, self._wanted, self._value, merged, placed))
+
+    def _derived_in(self, old: object) -> Derived | None:
+        """The exact form has stored these attributes, and a default can have its own."""
+        with suppress(Error):
+            if self._wanted is not Any and not is_exact(self.stored or b"") and Derived.may_exist(self._wanted):
+                return Derived(decode(encode(old), self._wanted) if self.stored is None else old)
+        return None
 
     def _plain_form(self) -> bytes:
         """It may lose what `set` loses."""
-        data = encode_given(self._value, plain=True)
+        data = encode_set(self._value, plain=True, secrets=True)
         try:
-            with noting() as reading:
-                accepted = losses(self._value, decode(data, self._wanted), self._wanted, reading)
+            accepted = self._losses(data)
         except DecodeError as error:
             raise EncodeError(f"the function of `update` has to return a {label(self._wanted)}: {error.__cause__}") from None
         return self._first_form(accepted.__contains__) or data
 
     def _first_form(self, allows: Callable[[Loss], bool]) -> bytes | None:
-        with noting() as reading:
-            found = read_back(self._forms(), self._wanted, lambda read: all(map(allows, losses(self._value, read, self._wanted, reading))))
-        return None if found is None else found[0]
+        for data in self._forms():
+            with suppress(EncodeError, DecodeError):
+                if all(map(allows, self._losses(data))):
+                    return data
+        return None
+
+    def _losses(self, data: bytes) -> Losses:
+        return losses_of(self._value, data, self._wanted, derived=self._derived)
 
     @functools.cached_property
     def _merged(self) -> bytes | None:
@@ -101,16 +147,7 @@ class Attempt:
 
     def _is_equal(self, loss: Loss) -> bool:
         """An `IntEnum` or a `StrEnum` equals its value, so it does not make a plain entry unreadable for other languages."""
-        is_value = issubclass(loss.given, enum.Enum) and loss.read in (int, str) and issubclass(loss.given, loss.read)
-        return is_value and self._was_plain and not self._is_expected(loss)
-
-    def _is_harmless(self, loss: Loss) -> bool:
-        if loss.given is loss.read:
-            return loss in (UNDECLARED, DERIVED) or (loss.given in (deque, defaultdict) and loss not in self._losses_of_default)
-        if all(dataclasses.is_dataclass(kind) or is_model(kind) or issubclass(kind, enum.Enum) or hasattr(kind, "_fields") for kind in loss):
-            # A member of a union has become its sibling, or a class its base.
-            return False
-        return loss.given.__module__ == "builtins" or issubclass(loss.given, (int, float, str)) or not self._is_expected(loss)
+        return loss.is_equal() and self._was_plain and not self._is_expected(loss)
 
     def _is_expected(self, loss: Loss) -> bool:
         """Whether the call shows that the function needs this class in its argument."""
@@ -124,12 +161,11 @@ class Attempt:
         return loss in self._losses_of_default
 
     @functools.cached_property
-    def _losses_of_default(self) -> set[Loss]:
+    def _losses_of_default(self) -> Losses:
         try:
-            with noting() as reading:
-                return losses(self._default, decode(encode(self._default), self._wanted), self._wanted, reading)
+            return losses_of(self._default, encode(self._default), self._wanted)
         except Error:
-            return set()
+            return {}
 
 
 def _fresh(default: object) -> object:

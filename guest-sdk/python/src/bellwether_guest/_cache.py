@@ -12,13 +12,14 @@ from . import _host
 from ._arguments import FOREVER, Duration, integer, millis, optional_millis, text, texts
 from ._cached import Decorator, Options, decorate
 from ._compute import Computed, Lookup, not_computed
-from ._errors import Error, InvalidError
+from ._errors import EncodeError, Error, InvalidError
 from ._fill import is_refusal, may_take_any
+from ._given import encode_set, without_classes
 from ._host import call, unwrap
 from ._lock import Guard, MultiGuard
 from ._types import item_type, return_type
 from ._update import Update
-from ._values import MISSING, Missing, decode, encode_content, encode_given, is_exact
+from ._values import MISSING, Missing, decode, encode_content, is_exact
 
 T = TypeVar("T")
 D = TypeVar("D")
@@ -43,6 +44,7 @@ class Cache:
 
     Each `version` has its own entries. After a failed computation, nobody tries again for the time `failures`, which replaces the platform's
     settings for failures. With `plain`, every value is stored in the form that all languages share, and comes back as after a `set`, on a miss too.
+    Only a cache with `secrets` stores a `SecretStr` of pydantic, or a field with `exclude=True`. They are readable unless the platform encrypts it.
 
     In the methods, `content` is the data from which a value is computed: the same key with different content is a different entry. `type` is
     what a value is checked against and converted to.
@@ -60,6 +62,7 @@ class Cache:
         version: str | int | None = None,
         failures: Duration | None = None,
         plain: bool = False,
+        secrets: bool = False,
         inherit: bool = False,
     ) -> None:
         self.name = text(name, "name")
@@ -73,7 +76,7 @@ class Cache:
         self._stages = [None if stage is None else text(stage, "stage") for stage in (identity, serializer, compressor)]
         self._version = None if version is None else text(str(version), "version")
         self._failures = None if failures is None else max(millis(failures), 1)
-        self._plain = plain
+        self._plain, self._secrets = plain, secrets
         self._namespace = (self.name, self._version, identity)
 
     def __repr__(self) -> str:
@@ -225,17 +228,24 @@ class Cache:
         self._write(list(entries.values()), lambda encoded: call(self._handle.set, list(zip(keys, encoded)), options))
 
     def _write(self, values: list[object], send: Callable[[list[bytes]], R]) -> R:
-        """A serializer that refuses the exact form gets the plain one, if that changes only the class of a model's field."""
-        encoded = [encode_given(not_computed(value), plain=self._plain) for value in values]
+        """A serializer that refuses the exact form gets the plain one, if that changes no data."""
+        encoded = [encode_set(not_computed(value), plain=self._plain, secrets=self._secrets) for value in values]
         if not any(map(is_exact, encoded)):
             return send(encoded)
-        simpler = [encode_given(value, keeps_classes=False) if is_exact(data) else data for value, data in zip(values, encoded)]
-        if simpler != encoded and may_take_any(self._handle):
+        refusal = None
+        if may_take_any(self._handle):
             try:
                 return send(encoded)
             except Error as error:
                 if not is_refusal(error):
                     raise
+                refusal = error
+        try:
+            simpler = [without_classes(value, data) if is_exact(data) else data for value, data in zip(values, encoded)]
+        except EncodeError as why:
+            raise EncodeError(f"{refusal or 'the serializer of the cache keeps no classes'}. Without them, {why}") from None
+        if refusal and simpler == encoded:
+            raise refusal
         return send(simpler)
 
     @overload
@@ -303,7 +313,8 @@ class Cache:
         unless `allow_none` is true.
 
         To a reader of the same type, this is a `get` and a `set`. The entry also keeps the fields that `type` does not know, and the stored form
-        of what has not changed. With `replace`, it keeps nothing of the old value.
+        of what has not changed. If it cannot keep them, or the result would come back changed, the call raises `EncodeError`. With `replace`,
+        the entry keeps nothing of the old value.
 
         With `guard`, a holder that has lost its lock gets `NotHeldError`. The entry keeps its expiry and tags, unless the call has its own.
         `expire` can be a function of the new value, which returns `None` to keep the expiry.
@@ -374,7 +385,7 @@ class Cache:
 
     def _update(self, key: str, expire: Duration | None, tags: Iterable[str], content: object) -> Update:
         options = _host.cache.CommitOptions(expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
-        return Update(self._handle, self.name, text(key, "key"), _entry_options(encode_content(content)), options, self._plain)
+        return Update(self._handle, self.name, text(key, "key"), _entry_options(encode_content(content)), options, self._plain, self._secrets)
 
     def _lookup(
         self,
@@ -385,7 +396,7 @@ class Cache:
         wait: Duration | None,
     ) -> Lookup:
         known, time = texts(tags, "tag"), FOREVER if wait is None else millis(wait)
-        return Lookup(self._handle, self.name, self._namespace, content, known, wanted, expire, self._failures, self._plain, time)
+        return Lookup(self._handle, self.name, self._namespace, content, known, wanted, expire, self._failures, self._plain, self._secrets, time)
 
 
 def _stage(name: str | None) -> Any:

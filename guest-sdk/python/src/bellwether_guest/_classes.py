@@ -184,14 +184,14 @@ def can_build(kind: type) -> bool:
 def build(name: str, parts: list[Any], named: Mapping[str, type]) -> Any:
     """The opposite of `split`. An entry must not choose code to run, so nothing else is imported, and dataclasses have to be in `named`."""
     if recipe := _RECIPES.get(name):
-        return recipe.build(_imported_class(name), parts)
+        return _quietly(name, lambda: recipe.build(_imported_class(name), parts))
     kind: Any = named.get(name) or _models.find(name, named, name_of) or _loaded_class(name)
     if _models.is_model(kind):
         return _models.build(kind, parts)
     if _models.is_wrapper(kind):
-        return kind(*parts)
+        return _quietly(name, lambda: kind(*parts))
     if issubclass(kind, enum.Enum):
-        return kind(parts[0]) if issubclass(kind, enum.Flag) else kind[parts[0]]
+        return _quietly(name, lambda: kind(parts[0]) if issubclass(kind, enum.Flag) else kind[parts[0]])
     if issubclass(kind, tuple):
         value = kind._make(parts[0])
     elif missing := [field.name for field in dataclasses.fields(kind) if field.name not in parts[-1]]:
@@ -202,6 +202,14 @@ def build(name: str, parts: list[Any], named: Mapping[str, type]) -> Any:
         # The class can be frozen.
         object.__setattr__(value, attribute, item)
     return value
+
+
+def _quietly(name: str, make: Callable[[], Any]) -> Any:
+    try:
+        return make()
+    except (ArithmeticError, LookupError, ValueError) as why:
+        # Its own text can have the value.
+        raise ValueError(f"it has data that {name} refuses with a {type(why).__name__}") from None
 
 
 def is_plain(value: Any) -> bool:

@@ -80,6 +80,7 @@ class Lookup:
     expire: Duration | Callable[[Any], Duration | None] | None
     failures: int | None
     plain: bool
+    secrets: bool
     wait: int
 
     _deadline: int = 0
@@ -206,7 +207,7 @@ class Lookup:
             raise InvalidError("the values of a batch have one expiry and the same tags: give them to the call, and return no `Computed`")
         claimed = [(self._vacancies.get(key), value) for key, value in zip(keys, values)]
         options = _host.cache.FillOptions(*self._expiry_and_tags(values[0]), extension=None)
-        self._values.update(zip(keys, fill(self.handle, self.name, claimed, self.wanted, options, plain=self.plain)))
+        self._values.update(zip(keys, fill(self.name, claimed, self.wanted, options, plain=self.plain, secrets=self.secrets)))
 
     def _expiry_and_tags(self, value: object) -> tuple[int | None, list[str]]:
         """If one is unusable, the expiry is 0. The host refuses that, but counts the value and gives it to those who wait in its process."""

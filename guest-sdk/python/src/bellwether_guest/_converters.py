@@ -17,10 +17,12 @@ from typing import Any, Final
 
 from . import _model_readers, _model_tags, _reading
 from ._classes import CACHED_TYPES, FACTORIES, PLAIN, SCALARS, field_names, has_own_factory, is_same
-from ._errors import InvalidError
+from ._decoder import loads
+from ._errors import EncodeError, InvalidError
 from ._foreign import restore, unquote
 from ._models import is_model
-from ._types import LISTS, MAPS, SETS, field_types, is_record, item_type, read_fields, substitute, tuple_types
+from ._rivals import Ambiguous, misfit, names_own_class, writer_knows
+from ._types import LISTS, MAPS, SETS, field_types, is_record, item_type, label, read_fields, substitute, tuple_types
 
 _Function = abc.Callable[[Any], Any]
 # The function, and classes whose objects it would return as they are. Loops save the call for those.
@@ -31,7 +33,7 @@ _NO_CLASSES: frozenset[type] = frozenset()
 _ALWAYS_CHECKED = (bool, list, tuple, set, frozenset, dict)
 
 
-class Source(enum.Enum):
+class Source(enum.Flag):
     """Where a value comes from. That decides what a type may make of it."""
 
     # It has its own classes, and keeps them wherever the type allows them.
@@ -40,6 +42,8 @@ class Source(enum.Enum):
     LITERAL = enum.auto()
     # Plain CBOR of any language.
     PLAIN = enum.auto()
+    # Along with one of the others: the writer has checked that the first member of a union that fits is the right one.
+    CHECKED = enum.auto()
 
 
 def convert(value: Any, wanted: Any, source: Source = Source.PLAIN) -> Any:
@@ -97,7 +101,7 @@ def _build(wanted: Any, source: Source) -> _Converter:
     if not isinstance(origin, type):
         return _deferred(lambda: _alias(wanted, origin, source)), _NO_CLASSES
     function = _class(origin, arguments, source)
-    if source is Source.EXACT and not hasattr(origin, "__required_keys__"):
+    if Source.EXACT in source and not hasattr(origin, "__required_keys__"):
         function = _keeping_instances(origin, function)
     return function, SCALARS & {origin}
 
@@ -122,9 +126,9 @@ def _keeping_instances(kind: type, function: _Function) -> _Function:
 
 def _class(kind: type, arguments: tuple[Any, ...], source: Source) -> _Function:
     if kind is float:
-        return _float(source)
+        return _float
     if issubclass(kind, enum.Enum):
-        return lambda value: kind(value)
+        return _enum(kind)
     if is_record(kind):
         return _record(kind, arguments, source)
     if is_model(kind):
@@ -139,10 +143,10 @@ def _class(kind: type, arguments: tuple[Any, ...], source: Source) -> _Function:
         return _list(kind, next(iter(arguments), Any), source)
     if kind in SETS:
         return _set(kind, next(iter(arguments), Any), source)
-    if source is not Source.PLAIN:
+    if Source.PLAIN not in source:
         return lambda value: _expect(value, kind)
     if kind in (Counter, OrderedDict, defaultdict, deque):
-        collect = _collection(kind, arguments)
+        collect = _collection(kind, arguments, source)
         return lambda value: value if type(value) is kind else _expect(collect(value), kind)
     return lambda value: value if type(value) is kind else _expect(restore(value, kind), kind)
 
@@ -151,9 +155,27 @@ def _model(kind: type, source: Source) -> _Function:
     def converter(wanted: Any) -> _Function:
         return _converter(wanted, source)[0]
 
-    if source is Source.EXACT:
+    def field_converter(name: str, wanted: Any) -> _Function:
+        return _converter(wanted, _field_source(kind, name, wanted, source))[0]
+
+    if Source.EXACT in source:
         return _deferred(lambda: _model_readers.from_input(kind, converter))
-    return _deferred(lambda: _model_readers.model(kind, converter, takes_input=source is Source.PLAIN))
+    return _deferred(lambda: _model_readers.model(kind, field_converter, takes_input=Source.PLAIN in source))
+
+
+def _field_source(record: type, name: str, wanted: Any, source: Source) -> Source:
+    return source | Source.CHECKED if writer_knows(record, name, wanted) else source
+
+
+def _enum(kind: type[enum.Enum]) -> _Function:
+    def convert_enum(value: Any) -> Any:
+        try:
+            return kind(value)
+        except ValueError:
+            # Its own text has the value.
+            raise ValueError(f"expected a value of {kind.__name__}, found another {type(value).__name__}") from None
+
+    return convert_enum
 
 
 def _expect(value: Any, *kinds: type) -> Any:
@@ -162,15 +184,10 @@ def _expect(value: Any, *kinds: type) -> Any:
     return value
 
 
-def _float(source: Source) -> _Function:
-    is_exact = source is Source.EXACT
-
-    def convert_float(value: Any) -> Any:
-        # Languages with one type of number write 2.0 as 2.
-        number = float(_expect(value, float, int))
-        return value if is_exact and number != value else number
-
-    return convert_float
+def _float(value: Any) -> Any:
+    # Languages with one type of number write 2.0 as 2. An integer that no float holds stays one.
+    number = float(_expect(value, float, int))
+    return number if number == value else value
 
 
 def _literal(choices: tuple[Any, ...]) -> _Function:
@@ -187,7 +204,7 @@ def _literal(choices: tuple[Any, ...]) -> _Function:
 
 def _list(kind: type, wanted: Any, source: Source) -> _Function:
     function, ready = _converter(wanted, source)
-    is_exact = source is Source.EXACT
+    is_exact = Source.EXACT in source
     # A set has no order to give to a list.
     kinds = (list, tuple, *(other for other in (set, frozenset) if issubclass(other, kind))) if is_exact else (list,)
 
@@ -201,7 +218,7 @@ def _list(kind: type, wanted: Any, source: Source) -> _Function:
 
 def _set(kind: Any, wanted: Any, source: Source) -> _Function:
     function, ready = _converter(wanted, source)
-    may_stay_frozen = source is Source.EXACT and kind is abc.Set
+    may_stay_frozen = Source.EXACT in source and kind is abc.Set
 
     def convert_set(value: Any) -> Any:
         items = [item if type(item) in ready else function(item) for item in _expect(value, set, frozenset, list)]
@@ -242,14 +259,14 @@ def _convert_key(key: Any, function: _Function, source: Source) -> Any:
     try:
         return function(key)
     except (TypeError, ValueError):
-        if source is not Source.PLAIN or not isinstance(key, str):
+        if Source.PLAIN not in source or not isinstance(key, str):
             raise
     return function(unquote(key))
 
 
-def _collection(kind: Any, arguments: tuple[Any, ...]) -> _Function:
+def _collection(kind: Any, arguments: tuple[Any, ...], source: Source) -> _Function:
     first, second, *_ = (*arguments, Any, Any)
-    function = _list(list, first, Source.PLAIN) if kind is deque else _map((first, second), Source.PLAIN)
+    function = _list(list, first, source) if kind is deque else _map((first, second), source)
     if kind is not defaultdict:
         return lambda value: kind(function(value))
     factory = typing.get_origin(second) or second
@@ -259,11 +276,12 @@ def _collection(kind: Any, arguments: tuple[Any, ...]) -> _Function:
 def _union(members: tuple[Any, ...], source: Source) -> _Function:
     functions = [_converter(member, source)[0] for member in members]
     records = [kind if is_record(kind := typing.get_origin(member) or member) or is_model(kind) else None for member in members]
-    has_records, is_exact = any(records), source is Source.EXACT
+    has_records, is_exact = any(records), Source.EXACT in source
     # A list of numbers stays one under `bytes | list[int]`.
     has_choice = sum(member is not type(None) for member in members) > 1
-    is_ambiguous, can_guess = has_choice and source is Source.PLAIN, has_choice and not is_exact
-    literally = _union(members, Source.LITERAL) if is_ambiguous else None
+    is_ambiguous, can_guess = has_choice and Source.PLAIN in source, has_choice and not is_exact
+    literally = _union(members, source ^ Source.PLAIN | Source.LITERAL) if is_ambiguous else None
+    refuse_rivals = _rival_check(members, functions) if can_guess and Source.CHECKED not in source else None
 
     def convert_union(value: Any) -> Any:
         if type(value) in members:
@@ -275,7 +293,7 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
         if literally:
             with suppress(TypeError):
                 return literally(value)
-        ordered = functions
+        ordered, ranks = functions, None
         if has_records and isinstance(value, dict):
             # A record ignores unknown fields, so one with fewer fields would take the value of a later member.
             ranks = _ranks(records, value)
@@ -287,6 +305,8 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
             except (TypeError, ValueError) as why:
                 problems.append(str(why))
                 continue
+            if refuse_rivals:
+                refuse_rivals(value, result, functions.index(function), ranks)
             if type(value) is dict and can_guess and (guesses := _model_tags.guesses.get()) is not None:
                 kind = type(result)
                 if (missing := _model_tags.missing_fields(kind, value)) and _has_rival(kind, value, zip(records, functions), function):
@@ -295,6 +315,46 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
         raise TypeError("; ".join(problems))
 
     return convert_union
+
+
+def _rival_check(members: tuple[Any, ...], functions: list[_Function]) -> abc.Callable[[Any, Any, int, list[int] | None], None]:
+    """The function raises `Ambiguous` if another member reads an entry with other classes, and fits it as well as the chosen one."""
+
+    @functools.cache
+    def rivals_of(chosen: int) -> list[tuple[int, bool, dict[str, list[Any]]]]:
+        """Each with its place, whether it has a rank, and its tags."""
+        kinds = {at: typing.get_origin(member) or member for at, member in enumerate(members) if names_own_class(member)}
+        others = {at: kind for at, kind in kinds.items() if at != chosen and chosen in kinds}
+        return [(at, is_record(kind) or is_model(kind), _model_tags.tag_values(kind)) for at, kind in others.items()]
+
+    def misfit_of(entry: Any, read: Any) -> tuple[int, bool]:
+        # That module imports this one.
+        from ._values import encode
+
+        with suppress(EncodeError):
+            return misfit(entry, loads(encode(read)))
+        return 0, False
+
+    def check(entry: Any, result: Any, chosen: int, ranks: list[int] | None) -> None:
+        for at, has_rank, tags in rivals_of(chosen):
+            # The keys and the tags rule out most members, and cost less than a read.
+            if ranks and has_rank and (ranks[at] > ranks[chosen] or any(entry.get(key) not in values for key, values in tags.items())):
+                continue
+            # What a rival would guess does not matter.
+            token = _model_tags.guesses.set(None)
+            try:
+                other = functions[at](entry)
+            except Ambiguous:
+                raise
+            except Exception:  # noqa: BLE001, S112 - `__post_init__` can refuse a value in its own way
+                continue
+            finally:
+                _model_tags.guesses.reset(token)
+            if not is_same(other, result) and misfit_of(entry, other) <= misfit_of(entry, result):
+                remedy = "name only one of them in `type=`, or give each class a field with its own `Literal`"
+                raise Ambiguous(f"it has no class, and fits both {label(members[chosen])} and {label(members[at])}: {remedy}")
+
+    return check
 
 
 def _has_rival(kind: type, value: dict[Any, Any], members: abc.Iterable[tuple[Any, _Function]], chosen: _Function) -> bool:
@@ -352,7 +412,7 @@ def _deciding_keys(model: type, value: dict[Any, Any]) -> abc.Iterable[str]:
 
 def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Function:
     """A dataclass or a `TypedDict`. Unknown fields are left out, so that a release can read what a later one has written."""
-    is_dataclass, is_exact = dataclasses.is_dataclass(record), source is Source.EXACT
+    is_dataclass, is_exact = dataclasses.is_dataclass(record), Source.EXACT in source
     build = _typed_dict_builder(record) if hasattr(record, "__required_keys__") else _dataclass_builder(record, is_exact)
     current_reading = _reading.current.get
     fields: dict[str, tuple[str, _Function, frozenset[type]]] | None = None
@@ -363,7 +423,9 @@ def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Functio
             _expect(found, dict, abc.Mapping)
         if fields is None:
             variables = dict(zip(getattr(record, "__parameters__", ()), arguments))
-            fields = {name: (name, *_field(wanted, variables, source)) for name, wanted in read_fields(record).items()}
+            fields = {
+                name: (name, *_field(wanted, variables, _field_source(record, name, wanted, source))) for name, wanted in read_fields(record).items()
+            }
         values = {}
         for key, item in found.items():
             if (field := fields.get(key)) is not None:
@@ -379,9 +441,7 @@ def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Functio
             return build(values)
         reading.note_containers(values)
         instance = build(values)
-        reading.note_record(instance, record, values)
-        if len(values) < len(found):
-            reading.has_ignored_fields = True
+        reading.note_record(instance, record, values, found)
         return instance
 
     return convert_record

@@ -10,10 +10,12 @@ import enum
 import functools
 import io
 import math
+import re
 import struct
 import sys
 from collections.abc import Callable
-from typing import Any
+from contextlib import suppress
+from typing import Any, cast
 
 import cbor2
 
@@ -31,10 +33,9 @@ def dumps(
     simplify: Callable[[Any], object],
     *,
     canonical: bool = False,
-    restart: Callable[[], None] | None = None,
     classes: set[type] | None = None,
 ) -> bytes:
-    """`simplify` replaces an object that CBOR has no form for. `restart` is called before it gets the same objects again.
+    """`simplify` replaces an object that CBOR has no form for.
 
     `classes` collects the classes of the parts that are no scalars, unless the value is canonical or nested too deeply.
     """
@@ -42,12 +43,9 @@ def dumps(
         if encode := SCALAR_ENCODERS.get(type(value)):
             return encode(value)
         encoder = _Encoder(simplify, set() if classes is None else classes)
-        try:
+        with suppress(_TooDeep):
             encoder.write_other(value)
             return encoder.file.getvalue()
-        except _TooDeep:
-            if restart:
-                restart()
     return cbor2.dumps(value, default=_default(simplify), canonical=canonical)
 
 
@@ -153,6 +151,18 @@ class _Encoder:
         else:
             self.library.encode(tag)
 
+    def write_if_whole(self, value: Any) -> None:
+        """For the classes of which the plain form can have only a part."""
+        if isinstance(value, dict):
+            part = "further values of a key" if any(len(values) > 1 for _, values in cast(Any, value).lists()) else None
+        elif isinstance(value, re.Pattern):
+            part = "flags" if value.flags != re.compile(value.pattern).flags else None
+        else:
+            part = "network" if hasattr(value, "with_netmask") else "scope" if value.scope_id else None
+        if part:
+            raise ValueError(f"a {type(value).__name__} would lose its {part}")
+        (self.write_map if isinstance(value, dict) else self.library.encode)(value)
+
     def write_simplified(self, value: object) -> None:
         simple = self._simplify(value)
         (self.write_map if type(simple) is dict else self.write_other)(simple)
@@ -180,6 +190,13 @@ _LIBRARY_METHODS = {
     "uuid.UUID": "encode_uuid",
 }
 
+_MAY_LOSE_DATA = {
+    "ipaddress.IPv4Interface",
+    "ipaddress.IPv6Address",
+    "re.Pattern",
+    "werkzeug.datastructures.structures.MultiDict",
+}
+
 # cbor2 has forms only for classes of these modules, and for their subclasses.
 _LIBRARY_MODULES = (sys.stdlib_module_names | {"cbor2", "_cbor2"}) - {"abc", "enum", "types", "typing"}
 
@@ -188,6 +205,8 @@ _LIBRARY_MODULES = (sys.stdlib_module_names | {"cbor2", "_cbor2"}) - {"abc", "en
 def _writer(kind: type) -> _Writer:
     if encode := SCALAR_ENCODERS.get(kind):
         return lambda encoder, value: encoder.file.write(encode(value))
+    if not _MAY_LOSE_DATA.isdisjoint(map(name_of, kind.__mro__)):
+        return _Encoder.write_if_whole
     for base, writer in _WRITERS.items():
         # A simple value is a tuple, but no array.
         if issubclass(kind, base) and kind is not cbor2.CBORSimpleValue:

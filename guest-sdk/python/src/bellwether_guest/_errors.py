@@ -49,7 +49,7 @@ class CorruptError(Error):
 
 
 class EncodeError(Error):
-    """A value or a content has no form in CBOR, or the result of an update does not fit its type. Nothing was written."""
+    """A value or a content cannot be stored whole or has a secret, or an update would lose stored data. Nothing was written."""
 
 
 class DecodeError(Error):

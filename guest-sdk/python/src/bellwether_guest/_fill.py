@@ -1,71 +1,74 @@
-"""Stores computed values, each in the best form that the cache's serializer takes."""
+"""Stores computed values. One that no form keeps whole is returned, and not stored."""
 
 from __future__ import annotations
 
 import warnings
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from . import _host
+from . import _host, _secrets
 from ._errors import DecodeError, EncodeError, Error, InvalidError, StageError
+from ._given import encode_set
 from ._host import call, error_of
-from ._values import decode, encode_computed, encode_given, encode_simplified, is_exact, is_guessed
+from ._losses import described, losses_of
+from ._values import converted, decode, encode, encode_computed, is_exact, is_guessed
 
 # The caches that have warned, each with what has happened. Once is enough, because the program may well expect it.
 warned: set[tuple[str, str]] = set()
+
+_NOT_STORED = "is not stored"
 
 
 @dataclass
 class _Computed:
     vacancy: Any
     wanted: Any
-    # What the caller gets, unless it is `simplified`.
     value: Any
-    # No bytes for a value that nobody could read. The host counts that as not stored.
+    # No bytes for a value that must not be stored. The host counts that as not stored.
     data: bytes = b""
-    # What a hit returns, if the value has to do with a plain form that changes it.
-    simplified: tuple[Any] | None = None
     error: Error | None = None
 
-    def encode(self, handle: Any, plain: bool) -> None:
+    def encode(self, *, plain: bool, secrets: bool) -> None:
+        classes: set[type] = set()
         if plain:
-            data = encode_given(self.value, plain=True)
-            self.data, self.value = data, decode(data, self.wanted)
+            data = encode_set(self.value, plain=True, secrets=secrets)
             # A dictionary lacks the tag of its model, so each lookup would compute it again.
             if is_guessed(data, self.wanted):
-                self.data = encode_given(self.value, plain=True)
-            return
-        try:
-            self.data, self.value = encode_computed(self.value, self.wanted)
-        except InvalidError:
-            # A named tuple that a function defines has no name to be found by.
-            if not self.simplify():
-                raise
-        except EncodeError:
-            if may_take_any(handle) or not self.simplify():
-                raise
-        # The host would count a refusal as a value that is not stored, and give the exact form to those who wait.
-        if is_exact(self.data) and not may_take_any(handle):
-            self.simplify()
+                data = encode_set(converted(self.value, self.wanted), plain=True, secrets=secrets)
+            read = decode(data, self.wanted)
+        else:
+            data, read = encode_computed(self.value, self.wanted, classes)
+        # The type can have made a model of a dictionary, which the caller expects even if it is not stored.
+        given, self.value = self.value, read
+        if not secrets and (is_exact(data) or _secrets.may_be_in(classes) or _secrets.may_be_read_by(self.wanted)):
+            for value in (given, read):
+                _secrets.refuse(value, is_exact=is_exact(data))
+        self.data = data
 
-    def simplify(self) -> bool:
-        if plain := encode_simplified(self.value, self.wanted):
-            self.data, self.simplified = plain[0], plain[1:]
-        return plain is not None
+    def remedy(self) -> str:
+        """For a value that only the exact form keeps."""
+        change = "It has classes"
+        with suppress(Error):
+            if found := losses_of(self.value, encode(self.value), self.wanted):
+                change = f"Without its classes, {described(found)}"
+        return f"{change}: name its type in the annotation of the function's result or in `type=`, or accept the change with the cache's `plain=True`"
 
 
-def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, options: Any, *, plain: bool) -> list[Any]:
+def fill(cache: str, values: list[tuple[Any, Any]], wanted: Any, options: Any, *, plain: bool, secrets: bool) -> list[Any]:
     """Each value comes after its vacancy, or after `None`. Returns the values as later hits will, also those that cannot be stored."""
     batch = [_Computed(vacancy, wanted, value) for vacancy, value in values]
     for computed in batch:
         try:
-            computed.encode(handle, plain)
+            computed.encode(plain=plain, secrets=secrets)
         except (EncodeError, DecodeError) as why:
             warnings.warn(f'a computed value of the cache "{cache}" is not stored: {why}', RuntimeWarning)
     _send([computed for computed in batch if computed.vacancy is not None], options)
-    # The host does not know what a serializer of the platform's own can store.
-    _send([computed for computed in batch if is_refusal(computed.error) and is_exact(computed.data) and computed.simplify()], options)
-    return [_result(cache, computed) for computed in batch]
+    for computed in batch:
+        if computed.data and computed.error is not None and not computed.error.transient and (cache, _NOT_STORED) not in warned:
+            hint = f". {computed.remedy()}" if is_refusal(computed.error) and is_exact(computed.data) else ""
+            warn_once(cache, _NOT_STORED, f"{computed.error}{hint}")
+    return [computed.value for computed in batch]
 
 
 def is_refusal(error: Error | None) -> bool:
@@ -85,18 +88,6 @@ def _send(batch: list[_Computed], options: Any) -> None:
         results = [error] * len(batch)
     for computed, result in zip(batch, results):
         computed.error = error_of(result)
-
-
-def _result(cache: str, computed: _Computed) -> Any:
-    remedy = "name its type in the annotation of the function's result, or give `type=`"
-    if computed.data and computed.error is not None and not computed.error.transient:
-        hint = f". If it has classes, {remedy}" if is_refusal(computed.error) and is_exact(computed.data) else ""
-        warn_once(cache, "is not stored", f"{computed.error}{hint}")
-    elif computed.simplified is not None:
-        change = "a tuple becomes a list, and an IntEnum or StrEnum its value"
-        warn_once(cache, "comes back changed", f"it is stored without its classes, so that {change}. To keep them, {remedy}")
-        return computed.simplified[0]
-    return computed.value
 
 
 def warn_once(cache: str, what: str, why: str) -> None:

@@ -27,16 +27,21 @@ def load_typescript(data: bytes) -> Any:
 
 def restore(value: Any, kind: Any) -> Any:
     """The object that Rust writes as this plain item, or else the item itself."""
+    try:
+        return _restored(value, kind)
+    except (ArithmeticError, ValueError):
+        # Its own text can have the value.
+        raise ValueError(f"expected {kind.__name__}, found another {'text' if isinstance(value, str) else type(value).__name__}") from None
+
+
+def _restored(value: Any, kind: Any) -> Any:
     name = name_of(kind)
     if isinstance(value, str):
         if kind in _ISO and re.fullmatch(_ISO[kind], value):
             # Python has no nanoseconds.
             return kind.fromisoformat(re.sub(r"\.\d+", lambda digits: digits[0].ljust(7, "0")[:7], value).replace("Z", "+00:00"))
         if name in ("uuid.UUID", "decimal.Decimal") or name.startswith(("ipaddress.", "pathlib.")):
-            try:
-                return kind(value)
-            except (ArithmeticError, ValueError):
-                raise ValueError(f"expected {kind.__name__}, found another text") from None
+            return kind(value)
     if name == "uuid.UUID" and isinstance(value, bytes):
         return kind(bytes=value)
     if kind in (bytes, bytearray) and isinstance(value, (bytes, list, tuple)) and set(map(type, value)) <= {int}:

@@ -18,9 +18,10 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _models, _reading
+from . import _models, _reading, _secrets
 from ._classes import CACHED_TYPES, SCALARS, is_same
 from ._errors import InvalidError
+from ._types import field_types, is_record, named_classes
 
 _Function = Callable[[Any], Any]
 
@@ -43,7 +44,7 @@ def is_own_type(kind: type) -> bool:
 
 def own_type(wanted: Any) -> _Function:
     adapter = functools.cache(lambda: importlib.import_module("pydantic").TypeAdapter(wanted))
-    return lambda value: _validated(lambda: adapter().validate_python(value))
+    return lambda value: _validated(lambda: adapter().validate_python(value), wanted)
 
 
 def from_input(kind: Any, converter: Callable[[Any], _Function]) -> _Function:
@@ -53,7 +54,7 @@ def from_input(kind: Any, converter: Callable[[Any], _Function]) -> _Function:
     def convert(value: Any) -> Any:
         given: Any = type(value)
         if not _models.is_model(given) or (given.__pydantic_generic_metadata__["origin"] or given) is not generic:
-            return _validated(lambda: kind.model_validate(value))
+            return _validated(lambda: kind.model_validate(value), kind)
         values, *rest = _models.split(value)
         for name, field in _models.fields_of(given).items():
             if name in values and field.annotation != fields[name].annotation:
@@ -63,10 +64,10 @@ def from_input(kind: Any, converter: Callable[[Any], _Function]) -> _Function:
     return convert
 
 
-def model(kind: Any, converter: Callable[[Any], _Function], *, takes_input: bool) -> _Function:
-    """`converter` gives the function for a type."""
+def model(kind: Any, converter: Callable[[str, Any], _Function], *, takes_input: bool) -> _Function:
+    """`converter` gives the function for a field, from its name and its type."""
     fields, keys = _models.fields_of(kind), _models.keys_of(kind)
-    functions = {name: converter(field.annotation) for name, field in fields.items()}
+    functions = {name: converter(name, field.annotation) for name, field in fields.items()}
     if kind.model_config.get("use_enum_values"):
         functions = {name: functools.partial(_with_enum_values, function) for name, function in functions.items()}
     paths = {alias.path[0] for field in fields.values() for alias in _models.aliases_of(field) if not isinstance(alias, str)}
@@ -94,7 +95,7 @@ def model(kind: Any, converter: Callable[[Any], _Function], *, takes_input: bool
         except TypeError:
             if not takes_input:
                 raise
-            instance = _validated(lambda: _validate_input(kind, given))
+            instance = _validated(lambda: _validate_input(kind, given), kind)
             taken = {key: vars(instance)[name] for key, name in names.items()} | (instance.__pydantic_extra__ or {})
             if reading is not None:
                 reading.note_containers(taken)
@@ -105,8 +106,7 @@ def model(kind: Any, converter: Callable[[Any], _Function], *, takes_input: bool
                 reading.note_containers(taken)
             instance = _restored_model(kind, values, extra)
         if reading is not None:
-            reading.note_record(instance, kind, taken)
-            reading.has_ignored_fields |= len(taken) < len(found)
+            reading.note_record(instance, kind, taken, found)
         return instance
 
     return convert
@@ -116,7 +116,8 @@ def model(kind: Any, converter: Callable[[Any], _Function], *, takes_input: bool
 def written_keys(kind: type) -> tuple[set[str], set[str]]:
     """The keys that `set` always writes for a model of this class, and all that it can write."""
     keys, fields = _models.keys_of(kind), _models.fields_of(kind)
-    return {keys[name][0] for name, field in fields.items() if field.default is not None}, {first for first, *_ in keys.values()}
+    always = {name for name, field in fields.items() if field.default is not None} - _secrets.with_secret_default(kind)
+    return {keys[name][0] for name in always}, {first for first, *_ in keys.values()}
 
 
 def dataclass(kind: Any) -> _Function:
@@ -160,7 +161,7 @@ def _checked(kind: Any, values: dict[str, Any], extra: dict[str, Any]) -> Any:
     # Any exception, because a validator can expect a text or a context. pydantic before 2.11 lacks `by_name`.
     except Exception as error:  # noqa: BLE001
         if _is_refusal(error) and not _has_parsers(kind):
-            raise ValueError(_problems(error)) from None
+            raise ValueError(_problems(error, kind)) from None
         return None
 
 
@@ -169,12 +170,12 @@ def _validate_input(kind: Any, given: Any) -> Any:
     return kind.model_validate(given, **({"by_name": True} if has_by_name else {}))
 
 
-def _validated(validate: Callable[[], Any]) -> Any:
+def _validated(validate: Callable[[], Any], wanted: Any) -> Any:
     try:
         return validate()
     except ValueError as error:
         if _is_refusal(error):
-            raise ValueError(_problems(error)) from None
+            raise ValueError(_problems(error, wanted)) from None
         raise
 
 
@@ -182,9 +183,23 @@ def _is_refusal(error: Exception) -> bool:
     return isinstance(error, importlib.import_module("pydantic_core").ValidationError)
 
 
-def _problems(error: Any) -> str:
-    """The error's own text has the values, which can be secrets."""
-    return "; ".join((f"field `{'.'.join(map(str, problem['loc']))}`: " if problem["loc"] else "") + problem["msg"] for problem in error.errors())
+def _problems(error: Any, wanted: Any) -> str:
+    """The error's own text has the values, which can be secrets. So can a key of a dictionary in a location, and some of the messages."""
+    names: set[str] = set()
+    for kind in named_classes(wanted).values():
+        if _models.is_model(kind):
+            names.update(*_models.keys_of(kind).values())
+        elif is_record(kind):
+            names.update(field_types(kind))
+
+    def text(problem: Any) -> str:
+        path = ".".join(part if part in names else "*" for part in problem["loc"])
+        # pydantic quotes a tag, an offset or the error of a parser. The text of a validator's own exception is its author's.
+        context = problem.get("ctx", {})
+        has_input = "tag" in context or "tz_actual" in context or "reason" in context or isinstance(context.get("error"), str)
+        return (f"field `{path}`: " if path else "") + (problem["type"].replace("_", " ") + " error" if has_input else str(problem["msg"]))
+
+    return "; ".join(map(text, error.errors()))
 
 
 @functools.lru_cache(CACHED_TYPES)

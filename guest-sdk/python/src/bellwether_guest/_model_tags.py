@@ -6,8 +6,7 @@ A `Literal` with one value besides `None` always decides. In a union, each `Lite
 a later union. These defaults never decide: `None`, a secret, a field with `exclude=True` that is no tag, and a value that a read would
 change, such as a tuple in a field for a list.
 
-An entry without a tag can fit several members of a union. A lookup then computes it again. `get` returns the member that has exactly the
-entry's keys, or else the first member that fits.
+An entry without a tag can fit several members of a union. A lookup then computes it again. `_rivals` says what other calls do.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from typing import Any
 
 from ._classes import CACHED_TYPES
 from ._models import fields_of, is_model, is_root, keys_of
-from ._types import choices, is_record, named_classes, named_types
+from ._types import choices, field_types, is_record, named_classes, named_types
 
 # Says whether a field, given by its model's class and its name, is stored although it has its default.
 Choice = Callable[[type, str], bool]
@@ -103,6 +102,15 @@ def lacks_tag(kind: type, entry: Mapping[Any, Any]) -> bool:
 
 def tag_keys(kind: type) -> list[str]:
     return [keys_of(kind)[name][0] for name in _tags(kind)]
+
+
+def tag_values(kind: Any) -> dict[str, list[Any]]:
+    """For the key of each tag of a model or a record, the values that an entry can have there."""
+    if is_model(kind):
+        tags = {} if is_root(kind) else {keys_of(kind)[name][0]: values for name, values in _tags(kind).items()}
+    else:
+        tags = {name: _literals(wanted) for name, wanted in field_types(kind).items()} if is_record(kind) else {}
+    return {key: [None, *(value.value if isinstance(value, enum.Enum) else value for value in values)] for key, values in tags.items() if values}
 
 
 def ignores(kind: Any, key: Any) -> bool:

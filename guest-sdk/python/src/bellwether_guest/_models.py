@@ -5,13 +5,12 @@ The plain form of a model is a map of its fields and extra fields. A `RootModel`
 - Keys: a field is written under its alias if both validation and serialization use that alias. It is read under its name or any alias.
 - Defaults: `set` and `update` store them, except a `None` that was not set. A computed model stores only those that decide its class
   (`_model_tags`), so it otherwise keeps its `model_fields_set`. A value such as a random id is always stored. A stored default counts as set.
-- Secrets: a `SecretStr` and a field with `exclude=True` are stored readably. A computed model leaves out their defaults, unless it gets the
-  exact form.
+- Secrets: a `SecretStr` and a field with `exclude=True` need the cache's option `secrets` (`_secrets`). Their defaults are never stored.
 - Private attributes: only a computed model keeps them. It gets the exact form if a read would not restore them, as with the `_request_id`
   of a response of openai.
 - A model that its class would refuse or change gets the exact form, also from `set`, unless the cache has `plain=True`. Examples are an
-  unknown `finish_reason` in a `ChatCompletion`, a subclass in a field, and an `Enum` in a field of the type `Size | str`. Under `json`, that
-  enum becomes its value. So does a `StrEnum` or an `IntEnum` after `set`, if it is the whole field.
+  unknown `finish_reason` in a `ChatCompletion`, a subclass in a field, and an `Enum` in a field of the type `Size | str`. Under `json`, such a
+  model is refused. A `StrEnum` or an `IntEnum` becomes its equal value there, and also after `set` if it is the whole field.
 
 A dataclass of pydantic has the plain form of any dataclass, and the validators of `_model_readers`. Models of pydantic 1 cannot be stored.
 """
@@ -21,7 +20,7 @@ from __future__ import annotations
 import enum
 import functools
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 # A function can define new classes in each call.
@@ -79,14 +78,18 @@ def keys_of(kind: type) -> Mapping[str, list[str]]:
     return {name: [first[name], *(key for key in others[name] if isinstance(key, str) and key not in taken)] for name in fields}
 
 
-def entries(model: Any, unset: Unset = Unset.UNLESS_NONE, is_stored: Callable[[str], bool] | None = None) -> dict[str, Any]:
+def entries(
+    model: Any, unset: Unset = Unset.UNLESS_NONE, is_stored: Callable[[str], bool] | None = None, without: Collection[str] = ()
+) -> dict[str, Any]:
     """The plain form of a model that is no root. A field keeps the key that `is_stored`."""
     kind: type = type(model)
-    values, given, fields = vars(model), _given(model), fields_of(kind)
+    values, given, fields = vars(model), given_fields(model), fields_of(kind)
     found = {}
     for name, keys in keys_of(kind).items():
-        if name in values and (
-            name in given or unset is Unset.ALL or (unset is Unset.UNLESS_NONE and not values[name] is fields[name].default is None)
+        if (
+            name in values
+            and name not in without
+            and (name in given or unset is Unset.ALL or (unset is Unset.UNLESS_NONE and not values[name] is fields[name].default is None))
         ):
             found[next(filter(is_stored, keys), keys[0]) if is_stored else keys[0]] = values[name]
     return found | {key: value for key, value in (model.__pydantic_extra__ or {}).items() if key not in found}
@@ -101,7 +104,7 @@ def hidden(model: Any) -> dict[str, Any]:
 
 def split(model: Any) -> list[Any]:
     """Its attributes, which fields it was given, its extra fields, and its private attributes."""
-    return [_attributes(model), sorted(_given(model)), model.__pydantic_extra__ or {}, dict(sorted((model.__pydantic_private__ or {}).items()))]
+    return [_attributes(model), sorted(given_fields(model)), model.__pydantic_extra__ or {}, dict(sorted((model.__pydantic_private__ or {}).items()))]
 
 
 def build(kind: Any, parts: list[Any]) -> Any:
@@ -134,7 +137,7 @@ def with_defaults(kind: type, values: Mapping[str, Any]) -> dict[str, Any]:
     return found
 
 
-def _given(model: Any) -> set[str]:
+def given_fields(model: Any) -> set[str]:
     """A field also counts as given if a reader could not make its value again, such as a random id, or a list that has grown."""
     kind: type = type(model)
     values, given = vars(model), model.__pydantic_fields_set__
@@ -159,14 +162,6 @@ def is_wrapper(kind: type) -> bool:
     bases = {base.__name__ for base in kind.__mro__ if str(base.__module__).partition(".")[0] in ("pydantic", "pydantic_core")}
     # pydantic 1 has a class of that name too.
     return bool(bases & _WRAPPERS) or ("ByteSize" in bases and hasattr(kind, "__get_pydantic_core_schema__"))
-
-
-def has_secret(wanted: Any) -> bool:
-    """Whether it is the type of a secret, or a class of pydantic with a field that is a secret or has `exclude=True`."""
-    if hasattr(wanted, "get_secret_value"):
-        return True
-    fields = fields_of(wanted).values() if is_model(wanted) or hasattr(wanted, "__pydantic_fields__") else ()
-    return any(field.exclude or hasattr(field.annotation, "get_secret_value") for field in fields)
 
 
 def unwrap(wrapper: Any) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
@@ -16,8 +16,8 @@ _CONTAINERS = (dict, list, tuple, set, deque, bytearray)
 
 class Reading:
     def __init__(self) -> None:
-        self.has_ignored_fields = False
-        # By the ids of the objects.
+        # By the ids of the objects. The first has the keys that a record has ignored, if there are any.
+        self.ignored: dict[int, list[object]] = {}
         self._parts: dict[int, Any] = {}
         self._records: dict[int, type] = {}
         # It keeps the objects alive, so that no others get their ids.
@@ -39,8 +39,10 @@ class Reading:
                 self._noted.append(value)
                 pending += value.values() if isinstance(value, dict) else value
 
-    def note_record(self, value: object, record: type, fields: dict[str, Any]) -> None:
+    def note_record(self, value: object, record: type, fields: dict[str, Any], entry: Mapping[Any, Any]) -> None:
         self._parts[id(value)], self._records[id(value)] = fields.copy(), record
+        if len(fields) < len(entry):
+            self.ignored[id(value)] = [key for key in entry if key not in fields]
         self._noted.append(value)
 
 

@@ -8,19 +8,20 @@ import functools
 import itertools
 import typing
 from collections import deque
+from collections.abc import Collection
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, timezone
 from operator import is_
 from typing import Any
 
-from . import _models
+from . import _models, _secrets
 from ._classes import CACHED_TYPES, MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, can_build, field_names, hidden_attributes, is_same, name_of
 from ._converters import Source, convert_key
 from ._encoder import SCALAR_ENCODERS, encode_text
 from ._errors import DecodeError, EncodeError, Error
 from ._foreign import TYPESCRIPT
 from ._items import ARRAY, BYTES, MAP, SET_TAG, TAG, TEXT, Array, Container, Map, Member, array_of, head, major_of, map_of, parse
-from ._merge import Path, merge, unseen
+from ._merge import Merge, Path
 from ._reading import Reading, noting
 from ._types import field_types, read_fields
 from ._values import EXACT, decode, encode, encode_exact
@@ -48,12 +49,12 @@ class StoredForm:
         self._read: bytes | None = None
         # The classes in a value that has all the stored bytes, and so nothing to keep.
         self._classes: set[type] | None = None
-        self._lost: list[Path] = []
+        self._merge: Merge | None = None
         # The result of a merge that has kept something.
         self._kept: bytes | None = None
         classes: set[type] = set()
         with suppress(EncodeError):
-            is_own = not self._start and not reading.has_ignored_fields and encode(value, classes=classes) == data
+            is_own = not self._start and not reading.ignored and encode(value, classes=classes) == data
             # Without a type, a value that Python has written has nothing to keep.
             if is_own and (not self._is_typed or all(_has_one_form(kind) or name_of(kind) in _TAGGED for kind in classes)):
                 self._classes = classes
@@ -75,8 +76,10 @@ class StoredForm:
             return None
         with suppress(EncodeError, ValueError):
             result = self._encode(value, None)
-            merged = merge(self._stored, self._read, result, self._lost)
+            merge = Merge(self._stored, self._read)
+            merged = merge.run(result)
             whole = encode_exact(value)[len(EXACT) :] if self._start == EXACT else result
+            self._merge = merge
             # An exact form of which nothing remains may no longer be needed.
             if not self._start or merged == self._stored or merged != whole:
                 data = self._start + bytes(merged)
@@ -86,9 +89,13 @@ class StoredForm:
 
     def lost_in(self, data: bytes) -> list[Path]:
         """The stored data that the reader has not seen, and that the new entry lacks although the function may not have removed it."""
-        if self._read is None or self._kept in (None, data):
-            return self._lost
-        return list(unseen(self._stored, self._read))
+        if self._merge is None:
+            return [] if self._read is None else Merge(self._stored, self._read).all_unseen()
+        return self._merge.lost if self._kept in (None, data) else self._merge.all_unseen()
+
+    def merged_records(self) -> tuple[Collection[int], Collection[int]]:
+        """The ids of the records that the merge has found in the entry, and of those that it has also found in the result."""
+        return ((), ()) if self._merge is None else (self._merge.records, self._merge.staying)
 
     def _take_apart(self, value: object, reading: Reading) -> None:
         with suppress(EncodeError, ValueError):
@@ -100,12 +107,14 @@ class StoredForm:
 
 
 class _Encoder:
-    def __init__(self, is_exact: bool, reading: Reading | None) -> None:
+    def __init__(self, is_exact: bool, reading: Reading | None, is_within_object: bool = False) -> None:
         self._is_exact = is_exact
         # With it, a value is encoded as it was read.
         self._reading = reading
         # Counts the objects that may no longer be as they were read. Only an item with such an object has to be encoded in both ways.
         self._altered = 0
+        # Whether an object around this item has its class in the entry. A type converts nothing within such an object.
+        self._is_within_object = is_within_object
 
     def item(self, value: Any, like: bytes, depth: int, is_own: bool, is_typed: bool) -> bytes:
         """`like` is the stored item in the place of the value if `is_own`, and otherwise a neighbour. Only a type restores the forms of Rust."""
@@ -154,7 +163,7 @@ class _Encoder:
                 altered = self._altered
                 item = as_given = self.item(part, its, depth, False, is_typed)
                 if self._altered != altered and self._reading and not is_set and isinstance(item, Container):
-                    as_given = _Encoder(self._is_exact, None).item(part, its, depth, False, is_typed)
+                    as_given = _Encoder(self._is_exact, None, self._is_within_object).item(part, its, depth, False, is_typed)
             items.append(item)
             given.append(as_given)
         if is_set:
@@ -166,7 +175,9 @@ class _Encoder:
         return array
 
     def _dataclass(self, value: Any, parts: Any, keys: dict[str, bytes], like: bytes, depth: int, is_own: bool, is_typed: bool) -> Map:
-        kind, prefix = value.__class__, b""
+        kind, prefix, was_within = value.__class__, b"", self._is_within_object
+        # A dictionary stays one for its other readers, if its fields are enough to restore the object.
+        is_object = self._is_exact and (was_within or major_of(like) != MAP or hasattr(kind, "__post_init__") or bool(hidden_attributes(value)))
         if parts is not value:
             fields = {name: parts[name] for name in read_fields(kind) if name in parts}
             if self._is_exact or not _has_fields(value, fields):
@@ -179,10 +190,11 @@ class _Encoder:
             fields = {name: part for name, part in found.items() if name in read_fields(kind) or name[:1] == "_"} if self._reading else found
             if len(fields) != len(found):
                 self._altered += 1
-            # A dictionary stays one for its other readers, if its fields are enough to restore the object.
-            if major_of(like) != MAP or hasattr(kind, "__post_init__") or hidden_attributes(value):
+            if is_object:
                 prefix = head(TAG, OBJECT_TAG) + head(ARRAY, 2) + encode_text(name_of(kind))
+        self._is_within_object = is_object
         item = map_of(self._entries(fields, kind, keys, like, depth, is_own, is_typed), prefix)
+        self._is_within_object = was_within
         item.source, item.record = value, kind
         return item
 
@@ -192,7 +204,9 @@ class _Encoder:
         if _models.is_root(kind):
             return self.item(value.root if parts is value else parts["root"], like, depth, is_own, is_typed)
         likes = like.parts if isinstance(like, Map) else {}
-        fields = _models.entries(value, is_stored=lambda key: encode_text(key) in likes) if parts is value else parts
+        fields = (
+            _models.entries(value, is_stored=lambda key: encode_text(key) in likes, without=_secrets.left_out(value)) if parts is value else parts
+        )
         item = map_of(self._entries(fields, kind, {key: encode(key) for key in fields}, like, depth, is_own, is_typed))
         item.source, item.record = value, kind
         return item

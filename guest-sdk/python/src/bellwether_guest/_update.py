@@ -5,8 +5,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import warnings
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from typing import Any
 
 from . import _host
@@ -15,13 +14,10 @@ from ._attempt import Attempt
 from ._bindings import drop
 from ._compute import not_computed
 from ._errors import Error, InvalidError
-from ._fill import is_refusal, may_take_any, warn_once, warned
+from ._fill import is_refusal, may_take_any, warn_once
 from ._host import call
 from ._lock import Guard, MultiGuard
 from ._values import DELETE, KEEP, is_exact
-
-_LOST = "has lost stored data"
-_MAX_PATHS = 8
 
 
 @dataclasses.dataclass
@@ -34,6 +30,7 @@ class Update:
     entry_options: Any
     commit_options: Any
     plain: bool
+    secrets: bool
     # Gives each new value its expiry, in place of that of `commit_options`.
     expiry_of: Callable[[Any], Duration | None] | None = None
 
@@ -45,11 +42,10 @@ class Update:
         if guard is not None and not isinstance(guard, (Guard, MultiGuard)):
             raise InvalidError(f"the guard has the type {type(guard).__name__}: give what `lock` or `acquire` returns")
         attempt: Any = None
-        change: Any = None
         may_be_exact, has_sent_exact = may_take_any(self.handle), False
 
         def decide(stored: bytes | None) -> Any:
-            nonlocal attempt, change, has_sent_exact
+            nonlocal attempt, has_sent_exact
             is_resent = has_sent_exact and not may_be_exact and stored == attempt.stored
             has_sent_exact = False
             if not is_resent:
@@ -71,8 +67,6 @@ class Update:
             self._commit(decide, guard)
         if has_sent_exact and attempt.differs_from_set():
             self._warn_of_classes()
-        if isinstance(change, _host.cache.Change_Set) and (self.cache, _LOST) not in warned and (paths := attempt.lost_in(change.value)):
-            self._warn_of_lost(paths)
         return attempt.result
 
     def increment(self, by: int) -> int:
@@ -90,23 +84,16 @@ class Update:
         if attempt.result is DELETE:
             return _host.cache.Change_Delete()
         _check_result(attempt.result, allow_none)
-        data, is_changed = attempt.encode(may_be_exact=may_be_exact)
-        if is_changed:
-            remedy = "Name its classes in `type=` and declare its attributes as fields, or accept the change with the cache's `plain=True`"
-            warn_once(self.cache, "comes back changed", f"`update` stores it as plain data. {remedy}")
-        return _host.cache.Change_Set(data)
+        return _host.cache.Change_Set(attempt.encode(may_be_exact=may_be_exact, secrets=self.secrets))
 
     def _warn_of_classes(self) -> None:
         change = "`update` keeps them where `set` would store plain data, such as the value of an enum. Other languages may not read them"
         remedy = f'To store plain data, give a `type=` that restores the classes, or use `Cache("{self.cache}", plain=True)`'
-        with _after_the_write():
+        try:
             warn_once(self.cache, "is stored with its classes", f"{change}. {remedy}")
-
-    def _warn_of_lost(self, paths: list[str]) -> None:
-        named = ", ".join(f"`{path}`" if path else "the top level" for path in paths[:_MAX_PATHS]) + " and more" * (len(paths) > _MAX_PATHS)
-        remedy = "Declare that data in `type=`, or change the items of a list in place"
-        with _after_the_write():
-            warn_once(self.cache, _LOST, f"`update` cannot tell where the data at {named} belongs in the result. {remedy}")
+        except RuntimeWarning as warning:
+            # A filter has made it an error. But the value is written, and a caller would repeat an update that fails.
+            warnings.showwarning(warning, RuntimeWarning, __file__, 0)
 
     def _apply(self, operation: object) -> Any:
         options = _host.cache.SetOptions(self.entry_options.content, self.commit_options.expire, self.commit_options.tags, extension=None)
@@ -128,15 +115,6 @@ class Update:
         finally:
             # Other callers of this process wait for their turn on the key.
             drop(revision)
-
-
-@contextmanager
-def _after_the_write() -> Iterator[None]:
-    try:
-        yield
-    except RuntimeWarning as warning:
-        # A filter has made it an error. But the value is written, and a caller would repeat an update that fails.
-        warnings.showwarning(warning, RuntimeWarning, __file__, 0)
 
 
 def _check_result(result: object, allow_none: bool) -> None:

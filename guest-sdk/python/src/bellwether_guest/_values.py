@@ -17,7 +17,7 @@ from typing import Any, Final, NoReturn
 
 import cbor2
 
-from . import _model_tags, _models
+from . import _model_tags, _models, _secrets
 from ._classes import (
     CACHED_TYPES,
     MAX_DEPTH,
@@ -40,6 +40,7 @@ from ._encoder import dumps
 from ._errors import DecodeError, EncodeError, InvalidError
 from ._foreign import TYPESCRIPT, load_typescript
 from ._models import Unset
+from ._rivals import Ambiguous, is_own_class
 from ._types import choices, field_types, label, named_classes
 
 # The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
@@ -81,13 +82,12 @@ def encode(
     value: object,
     *,
     canonical: bool = False,
-    met: Counter[type] | None = None,
     classes: set[type] | None = None,
     models: list[object] | None = None,
     unset: Unset = Unset.UNLESS_NONE,
     prepare: Callable[[Any], None] | None = None,
 ) -> bytes:
-    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses, models and enums.
+    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents.
 
     `classes` collects the classes of the parts that are no scalars, and `models` the models of pydantic, each before those within it.
     `prepare` gets each model before it is taken apart.
@@ -95,8 +95,9 @@ def encode(
 
     def simplify(other: Any) -> object:
         kind: type = type(other)
-        if met is not None:
-            met[kind] += 1
+        if classes is not None:
+            # `dumps` does not collect them within a deep value, or within a tag.
+            classes.add(kind)
         if (names := field_names(kind)) or dataclasses.is_dataclass(kind):
             fields = {name: getattr(other, name) for name in names}
             return fields | hidden_attributes(other) if canonical else fields
@@ -108,11 +109,13 @@ def encode(
             if prepare is not None:
                 prepare(other)
             hidden = _models.hidden(other) if canonical else {}
-            return other.root if _models.is_root(kind) and not hidden else _models.entries(other, Unset.ALL if canonical else unset) | hidden
+            if _models.is_root(kind) and not hidden:
+                return other.root
+            return _models.entries(other, Unset.ALL) | hidden if canonical else _models.entries(other, unset, without=_secrets.left_out(other))
         return _models.unwrap(other) if _models.is_wrapper(kind) else _refuse(other)
 
     try:
-        return dumps(value, simplify, canonical=canonical, restart=None if met is None else met.clear, classes=classes)
+        return dumps(value, simplify, canonical=canonical, classes=classes)
     except Exception as why:
         raise _encode_error(value, why) from why
 
@@ -122,14 +125,11 @@ def encode_content(content: object) -> bytes | None:
     return None if content is MISSING else encode(content, canonical=True)
 
 
-def encode_given(value: object, *, plain: bool = False, keeps_classes: bool = True) -> bytes:
-    """For `set`, which does not know the type of the readers: the plain form if there is one.
-
-    Without `keeps_classes`, a field of a model may come back as another class that has the same plain form.
-    """
+def encode_given(value: object, *, plain: bool = False, classes: set[type] | None = None) -> bytes:
+    """The plain form if there is one, and if each model reads it. `classes` is that of `encode`."""
     models: list[object] = []
     try:
-        data = encode(value, models=models)
+        data = encode(value, models=models, classes=classes)
     except EncodeError as error:
         exact = encode_exact(value)
         if plain:
@@ -138,9 +138,9 @@ def encode_given(value: object, *, plain: bool = False, keeps_classes: bool = Tr
     # A model can have what its own class would refuse or change, as those of openai have after an unusual response.
     if models and not plain:
         written = [(value, data, models)] if value is models[0] else list(_outermost(models))
-        is_plain_enough = all(_comes_back(model, given, given, inner, keeps_classes) for model, given, inner in written)
+        is_plain_enough = all(_comes_back(model, given, given, inner) for model, given, inner in written)
         with suppress(EncodeError):
-            if not is_plain_enough and all(_comes_back(model, encode_exact(model), given, inner, keeps_classes) for model, given, inner in written):
+            if not is_plain_enough and all(_comes_back(model, encode_exact(model), given, inner) for model, given, inner in written):
                 return encode_exact(value)
     return data
 
@@ -156,7 +156,7 @@ def _outermost(models: list[object]) -> Iterator[tuple[object, bytes, list[objec
             yield model, given, inner
 
 
-def _comes_back(model: object, stored: bytes, given: bytes, inner: list[object], keeps_classes: bool) -> bool:
+def _comes_back(model: object, stored: bytes, given: bytes, inner: list[object]) -> bool:
     """Whether the model's class reads `stored` as a model with the plain form `given`, and with the classes of `inner`."""
     inner_read: list[object] = []
     try:
@@ -165,7 +165,7 @@ def _comes_back(model: object, stored: bytes, given: bytes, inner: list[object],
         return False
     # The members of a set can have another order.
     is_equal = (read == given or loads(read) == loads(given)) and Counter(map(type, inner)) == Counter(map(type, inner_read))
-    return is_equal and (not keeps_classes or _declared_classes(inner) <= _declared_classes(inner_read))
+    return is_equal and _declared_classes(inner) <= _declared_classes(inner_read)
 
 
 def _declared_classes(models: list[Any]) -> Counter[tuple[type, str, type]]:
@@ -199,20 +199,21 @@ def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool
     return None
 
 
-def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
+def encode_computed(value: object, wanted: Any, classes: set[type] | None = None) -> tuple[bytes, Any]:
     """The bytes to store, and what each hit will return. That is the same as `value`, after the conversions that the type asks for.
 
-    Raises `EncodeError` or `DecodeError` if there are no such bytes, and `InvalidError` if only the type is missing.
+    `classes` is that of `encode`. Raises `EncodeError` or `DecodeError` if there are no such bytes, and `InvalidError` if only the type is missing.
     """
-    convert_once = functools.cache(lambda: _checked(lambda: convert(value, wanted, Source.EXACT), wanted))
+    convert_once = functools.cache(lambda: converted(value, wanted))
 
     def is_right(read: object) -> bool:
         return (wanted is Any and is_plain(value)) or is_same(read, value) or is_same(read, convert_once())
 
     plain: bytes | None = None
     models: list[object] = []
+    classes = set() if classes is None else classes
     with suppress(EncodeError):
-        plain = encode(value, models=models)
+        plain = encode(value, models=models, classes=classes)
         if not models and (found := read_back([plain], wanted, is_right, as_hit=True)):
             return found
         # A model tells a default from a field that it was given. So it stores only the defaults that decide its class.
@@ -225,18 +226,24 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     expected = convert_once()
     # The type has made models of dictionaries that lack their tags.
     if plain is not None and is_guessed(plain, wanted) and not is_same(expected, value):
-        return encode_computed(expected, wanted)
+        return encode_computed(expected, wanted, classes)
     exact = encode_exact(expected)
     try:
         read = decode(exact, wanted)
     except DecodeError as error:
-        # A model often comes from a library, whose caller names no type. It is returned with a warning instead.
-        if isinstance(error.__cause__, UnnamedClass) and plain is not None and not models:
+        # A model or a named tuple often comes from a library, whose caller names no type. It is returned with a warning instead.
+        is_own = any(not issubclass(kind, (tuple, int, str)) and is_own_class(kind) for kind in classes.difference(named_classes(wanted).values()))
+        if isinstance(error.__cause__, UnnamedClass) and plain is not None and not models and is_own:
             raise InvalidError(f"the computed value cannot be stored: {error.__cause__}") from None
         raise
     if not is_same(read, expected):
         raise EncodeError(f"a value of type {type(value).__name__} would come back changed: convert it to a dictionary or a dataclass")
     return exact, read
+
+
+def converted(value: object, wanted: Any) -> Any:
+    """What the type makes of a function's result, such as a model of a dictionary."""
+    return _checked(lambda: convert(value, wanted, Source.EXACT), wanted)
 
 
 def _default_choices(wanted: Any) -> list[_model_tags.Choice]:
@@ -257,10 +264,9 @@ def may_store_default(kind: Any, name: str) -> bool:
         # Such a field is stored in any case.
         return True
     default = field.default if field.default_factory is None else field.default_factory()
-    classes: set[type] = set()
     with suppress(EncodeError, InvalidError):
-        data = encode(default, classes=classes)
-        if not _model_tags.is_tag(kind, name) and (field.exclude or any(map(_models.has_secret, {*classes, *choices(field.annotation)}))):
+        data = encode(default)
+        if name in _secrets.with_secret_default(kind):
             return False
         if type(default) in SCALARS or _model_tags.becomes_its_value(kind, default):
             return True
@@ -268,22 +274,6 @@ def may_store_default(kind: Any, name: str) -> bool:
             # A read can be under way, whose notes are not about this value.
             return Context().run(read_back, [data], field.annotation, lambda read: is_same(read, default)) is not None
     return False
-
-
-def encode_simplified(value: object, wanted: Any) -> tuple[bytes, Any] | None:
-    """`encode_computed` without the exact form. Nothing if a dataclass or an enum would become something else, which no caller expects.
-
-    An enum that is also a number or a text does become its value: the two are equal, so the caller notices little.
-    """
-    given, restored = Counter[type](), Counter[type]()
-    try:
-        plain = encode(value, met=given)
-        read = decode(plain, wanted)
-        if given:
-            encode(read, met=restored)
-    except (EncodeError, DecodeError):
-        return None
-    return (plain, read) if given <= restored else None
 
 
 def is_exact(data: bytes) -> bool:
@@ -320,7 +310,7 @@ def is_guessed(data: bytes, wanted: Any) -> bool:
     try:
         decode_hit(data, wanted)
     except DecodeError as error:
-        return isinstance(error, _Guessed)
+        return isinstance(error, _Guessed) or isinstance(error.__cause__, Ambiguous)
     return False
 
 
@@ -340,7 +330,10 @@ def _checked(read: Callable[[], Any], wanted: Any) -> Any:
         raise
     # Any exception, because `__post_init__` can refuse a value in its own way.
     except Exception as why:
-        problem = "cannot be read" if wanted is Any else f"is not a {label(wanted)}"
+        problem = "cannot be read" if wanted is Any or isinstance(why, Ambiguous) else f"is not a {label(wanted)}"
+        if isinstance(why, (cbor2.CBORDecodeError, UnicodeDecodeError)):
+            # Its own text can have a part of the value.
+            why = ValueError(f"it has an item that CBOR does not allow, or that Python cannot hold ({type(why).__name__})")
         raise DecodeError(f"the entry's value {problem}: {why}") from why
 
 
@@ -363,7 +356,10 @@ def _tagged(value: Any, depth: int) -> Any:
         return {key: _tagged(item, depth + 1) for key, item in value.items()}
     if kind in (Missing, Marker) or not can_build(kind):
         _refuse(value)
-    return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(split(value), depth + 1)])
+    parts: Any = split(value)
+    for name in _secrets.left_out(value) if _models.is_model(kind) else ():
+        parts[0].pop(name, None)
+    return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(parts, depth + 1)])
 
 
 def _load_exact(data: bytes, named: Mapping[str, type]) -> Any:

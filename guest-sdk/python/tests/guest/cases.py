@@ -254,7 +254,7 @@ def json_refuses_what_it_cannot_hold(_):
 
 
 @case
-def json_stores_rows_without_their_classes(_):
+def json_stores_rows_only_if_a_type_restores_them(_):
     texts, rows = Cache("texts", serializer="json"), [("tea", 3)]
 
     @texts.cached()
@@ -264,11 +264,11 @@ def json_stores_rows_without_their_classes(_):
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         assert repr([typed(), typed()]) == repr([(rows, Counter("a"))] * 2) and typed.delete() and not caught
-        assert texts.get_or_compute("a", lambda: rows) == texts.get_or_compute("a", never) == [["tea", 3]]
-        for compute in (lambda _: [Counter("a"), 1, (2,)], never):
-            assert repr(texts.get_or_compute_many(["b", "c", "d"], compute)) == "[{'a': 1}, 1, [2]]"
+        assert texts.get_or_compute("a", lambda: rows) == rows
+        assert repr(texts.get_or_compute_many(["b", "c", "d"], lambda _: [Counter("a"), 1, (2,)])) == repr([Counter("a"), 1, (2,)])
         untyped = texts.cached()(lambda: rows)
-        assert untyped() == untyped() == [["tea", 3]] and untyped.delete()
+        assert untyped() == untyped() == rows and not untyped.delete()
+    assert texts.get_many(list("abcd")) == [None, None, 1, None]
     assert ["`type=`" in str(warning.message) for warning in caught] == [True]
 
 

@@ -15,7 +15,7 @@ from bellwether_guest import DecodeError, EncodeError
 from bellwether_guest._classes import MAX_DEPTH
 from bellwether_guest._decoder import loads
 from bellwether_guest._foreign import TYPESCRIPT
-from bellwether_guest._values import EXACT, decode, encode, encode_computed, encode_exact, encode_simplified
+from bellwether_guest._values import EXACT, decode, encode, encode_computed, encode_exact
 
 CODEC_CASES = {}
 
@@ -104,7 +104,7 @@ def deep_or_circular_value_is_kept_or_refused(_):
             nested, tree = [nested], Tree([tree]) if level % 2 else tree
         assert encode(nested) == cbor2.dumps(nested)
         for value, wanted in ((nested, list), (tree, Tree), ([Size.SMALL, nested], list[Size | list])):
-            assert encode_simplified(value, wanted) == (encode(value), value)
+            assert decode(encode(value), wanted) == value
         if depth <= MAX_DEPTH:
             assert decode(encode_exact(nested)) == nested
         else:

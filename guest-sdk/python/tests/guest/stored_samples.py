@@ -26,7 +26,7 @@ from bellwether_guest import Cache
 
 T = TypeVar("T")
 
-cache, texts = Cache("stored"), Cache("stored-texts", serializer="json")
+cache, texts = Cache("stored", secrets=True), Cache("stored-texts", serializer="json", secrets=True)
 
 
 @dataclass
@@ -188,7 +188,7 @@ WRITES = {
     "computed": lambda value, _: cache.get_or_compute("a", lambda: value),
     "typed": lambda value, wanted: cache.get_or_compute("a", lambda: value, type=wanted),
     "update": lambda value, wanted: cache.update("a", lambda _: value, type=wanted, allow_none=True),
-    "plain": lambda value, wanted: Cache("stored", plain=True).get_or_compute("a", lambda: value, type=wanted),
+    "plain": lambda value, wanted: Cache("stored", plain=True, secrets=True).get_or_compute("a", lambda: value, type=wanted),
     "json-set": lambda value, _: texts.set("a", value),
     "json": lambda value, _: texts.get_or_compute("a", lambda: value),
     "json-typed": lambda value, wanted: texts.get_or_compute("a", lambda: value, type=wanted),

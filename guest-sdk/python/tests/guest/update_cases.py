@@ -55,7 +55,7 @@ def update_sets_keeps_and_deletes(_):
 @case
 def update_stores_what_it_returns(_):
     reserved, paid = (make_dataclass(name, [("id", int)]) for name in ("Reserved", "Paid"))
-    cache.set("a", reserved(1))
+    cache.update("a", lambda _: reserved(1), type=reserved | paid)
     assert cache.update("a", lambda old: paid(old.id), type=reserved | paid) == cache.get("a", type=reserved | paid) == paid(1)
     assert [cache.update("b", lambda votes: votes + Counter("a"), Counter())["a"] for _ in range(3)] == [1, 2, 3]
 
