@@ -4,13 +4,12 @@ use std::time::Duration;
 
 /// The options of a cache. The platform can fix any of them; opening a cache with another value is then denied.
 ///
-/// By default there is no herd protection, entries do not expire, and the stages are the platform's. Begin with
-/// [`CacheOptions::platform`] to leave all that you do not set to the platform.
+/// Whatever you do not set is the platform's.
 ///
 /// ```
 /// # use {bellwether_guest::CacheOptions, std::time::Duration};
 /// let options = CacheOptions::default().expire(Duration::from_secs(600)).serializer("msgpack").compressor("lz4");
-/// let readable = CacheOptions::platform().serializer("json");
+/// let readable = CacheOptions::default().serializer("json");
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[must_use = "options have no effect until a cache is opened with them"]
@@ -25,8 +24,8 @@ pub struct CacheOptions {
 /// An option that can be off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Setting<T> {
-    Platform,
     #[default]
+    Platform,
     Off,
     On(T),
 }
@@ -55,9 +54,9 @@ pub enum StageChoice {
 }
 
 impl CacheOptions {
-    /// The options of [`Cache::open`](crate::Cache::open): all are the platform's, also the expiry and the herd protection.
+    /// The options of [`Cache::open`](crate::Cache::open): all are the platform's.
     pub fn platform() -> Self {
-        Self { herd: Setting::Platform, expire: Setting::Platform, ..Self::default() }
+        Self::default()
     }
 
     /// Sets the herd protection.
@@ -76,6 +75,12 @@ impl CacheOptions {
     #[doc(alias = "TTL")]
     pub fn expire(mut self, expire: Duration) -> Self {
         self.expire = Setting::On(expire);
+        self
+    }
+
+    /// Keeps entries that are stored without their own expiry until they are deleted, also computed values.
+    pub fn without_expiry(mut self) -> Self {
+        self.expire = Setting::Off;
         self
     }
 

@@ -11,7 +11,7 @@ DAY = 86_400
 
 delivered = Cache("delivered")
 # Herd protection would serve a token after its expiry.
-tokens = Cache("tokens", inherit=True, herd=None)
+tokens = Cache("tokens", herd=None)
 limiter = RateLimiter("upstream", Rate(50, period=1, capacity=5))
 
 

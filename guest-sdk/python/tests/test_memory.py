@@ -148,13 +148,13 @@ def test_operations_do_not_read_the_value(monkeypatch):
     ("options", "expire", "herd"),
     [
         ({}, "Default", "Default"),
-        ({"expire": None, "herd": None}, "Default", "Default"),
-        ({"serializer": "json"}, "Never", "Off"),
-        ({"inherit": True, "serializer": "json"}, "Default", "Default"),
-        ({"inherit": True, "expire": 5}, "After", "Default"),
-        ({"inherit": True, "expire": None}, "Never", "Default"),
+        ({"serializer": "json"}, "Default", "Default"),
+        ({"expire": 5}, "After", "Default"),
+        ({"expire": None}, "Never", "Default"),
+        ({"herd": None}, "Default", "Off"),
+        ({"herd": Herd(5)}, "Default", "On"),
         ({"inherit": True, "herd": None}, "Default", "Off"),
-        ({"inherit": True, "herd": Herd(5)}, "Default", "On"),
+        ({"inherit": False, "serializer": "json"}, "Never", "Off"),
     ],
 )
 def test_cache_inherits_the_options_that_it_does_not_name(options, expire, herd):

@@ -3,7 +3,7 @@
 import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
-import { call, checkText, checkTexts, invalid, milliseconds, optionalMilliseconds, unwrap } from "./calls";
+import { call, checkText, checkTexts, milliseconds, optionalMilliseconds, unwrap } from "./calls";
 import { encodeContent } from "./cbor";
 import { increment } from "./counter";
 import type { Guard } from "./guard";
@@ -21,11 +21,14 @@ export interface Herd {
   extendTimeout: number;
 }
 
-/** The options of a cache. Times are milliseconds. Without `expire`, `herd` and stages, the cache has those of the platform. */
+/** The options of a cache. Times are milliseconds. An option that you leave out is the platform's. */
 export interface CacheOptions<T = unknown> {
-  /** The expiry of entries that are stored without their own. */
-  expire?: number;
-  herd?: Herd;
+  /** The expiry of entries that are stored without their own; null for none. */
+  expire?: number | null;
+  /** Null turns herd protection off. */
+  herd?: Herd | null;
+  /** With `false`, `expire` and `herd` are off unless you give them. */
+  inherit?: boolean;
   /** The name of the stage that derives an entry's name from its key; null for none. */
   identity?: string | null;
   /** The name of the stage that converts values to bytes; null for none, and values are then bytes. */
@@ -50,15 +53,6 @@ export interface CacheOptions<T = unknown> {
    * `parse` reads and does not return.
    */
   keepStored?: boolean;
-}
-
-/** Options that change only what they name. The cache keeps the platform's others. */
-export interface InheritingOptions<T = unknown> extends Omit<CacheOptions<T>, "expire" | "herd"> {
-  inherit: true;
-  /** The expiry of entries that are stored without their own; null for none. */
-  expire?: number | null;
-  /** Null turns herd protection off. */
-  herd?: Herd | null;
 }
 
 export interface EntryOptions {
@@ -105,12 +99,12 @@ export type Ttl = number | undefined;
 /** A named cache. It is opened by its first call, so it can be created while a module is loaded. */
 export class Cache<T = unknown> {
   readonly name: string;
-  readonly #options: CacheOptions<T> | InheritingOptions<T>;
+  readonly #options: CacheOptions<T>;
   readonly #id: string;
   readonly #open: () => wit.Cache;
   readonly #values: Values<T>;
 
-  constructor(name: string, options: CacheOptions<T> | InheritingOptions<T> = {}) {
+  constructor(name: string, options: CacheOptions<T> = {}) {
     const given = convert(options);
     this.name = name;
     this.#options = { ...options };
@@ -193,7 +187,7 @@ export class Cache<T = unknown> {
     return increment(this.#target(key, options), by, () => this.#call((cache) => cache.valueForm()), host.passesNegatives());
   }
 
-  /** Restarts the expiry of an entry. Returns false if there is no entry. */
+  /** Restarts the expiry of an entry. If neither the call nor the cache has one, the entry keeps its own. Returns false if there is no entry. */
   async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
     return this.#target(key, options).apply({ tag: "touch" }).tag === "done";
   }
@@ -308,15 +302,11 @@ function stage(name: string | null | undefined): wit.Stage {
   return name === null ? { tag: "none" } : { tag: "named", val: name };
 }
 
-function convert(options: CacheOptions | InheritingOptions): wit.CacheOptions {
-  const { version, expire, herd, identity, serializer, compressor } = options;
-  const common = { version: version?.toString(), identity: stage(identity), serializer: stage(serializer), compressor: stage(compressor) };
-  const inherits = "inherit" in options && options.inherit;
-  if (inherits || [expire, herd, identity, serializer, compressor].every((option) => option === undefined)) {
-    return { ...common, expire: expiry(expire), herd: protection(herd) };
-  }
-  if (expire === null) throw invalid("`expire` is null: leave it out, or add `inherit: true`");
-  return { ...common, expire: expiry(expire ?? null), herd: protection(herd ?? null) };
+function convert(options: CacheOptions): wit.CacheOptions {
+  const unset = options.inherit === false ? null : undefined;
+  const { version, expire = unset, herd = unset, identity, serializer, compressor } = options;
+  const stages = { identity: stage(identity), serializer: stage(serializer), compressor: stage(compressor) };
+  return { version: version?.toString(), ...stages, expire: expiry(expire), herd: protection(herd) };
 }
 
 function expiry(expire: number | null | undefined): wit.Expiry {

@@ -1,7 +1,7 @@
 // Locks and caches for a guest of bellwether. README.md is the manual.
 
 export { Cache } from "./cache";
-export type { CacheOptions, ComputeOptions, EntryOptions, Herd, InheritingOptions, ResultOptions, Ttl, UpdateOptions, WriteOptions } from "./cache";
+export type { CacheOptions, ComputeOptions, EntryOptions, Herd, ResultOptions, Ttl, UpdateOptions, WriteOptions } from "./cache";
 export { Float, Tagged } from "./cbor";
 export * from "./errors";
 export { main, withErrorText } from "./exports";

@@ -68,20 +68,20 @@ test("increment, touch and setIfAbsent are one `apply` each, if the bindings can
   assert.deepEqual([await cache.increment("key", -1), await cache.increment("key"), mock.callCount()], [-3, -2, 4]);
 });
 
-test("cache with `inherit` leaves what it does not name to the platform", async (t) => {
+test("cache leaves what it does not name to the platform", async (t) => {
   const { mock } = t.mock.method(host.Cache, "open");
   const opened = async (options: ConstructorParameters<typeof Cache>[1]) => {
     await new Cache(`inherits-${mock.callCount()}`, options).withVersion(2).get("key");
     const { expire, herd } = mock.calls[mock.callCount() - 1].arguments[1];
     return `${expire.tag} ${herd.tag}`;
   };
-  assert.equal(await opened({ inherit: true, serializer: "json" }), "default default");
-  assert.equal(await opened({ inherit: true, expire: 1 }), "after default");
-  assert.equal(await opened({ inherit: true, expire: null }), "never default");
-  assert.equal(await opened({ inherit: true, herd: null }), "default off");
-  assert.equal(await opened({ inherit: true, herd: { herdTimeout: 1, extendTimeout: 1 } }), "default on");
-  assert.deepEqual([await opened({}), await opened({ serializer: "json" }), await opened({ expire: 1 })], ["default default", "never off", "after off"]);
-  assert.throws(() => new Cache("pages", { expire: null } as never), { name: "InvalidError", message: /add `inherit: true`/ });
+  assert.equal(await opened({}), "default default");
+  assert.equal(await opened({ serializer: "json" }), "default default");
+  assert.equal(await opened({ expire: 1 }), "after default");
+  assert.equal(await opened({ expire: null }), "never default");
+  assert.equal(await opened({ herd: null }), "default off");
+  assert.equal(await opened({ herd: { herdTimeout: 1, extendTimeout: 1 } }), "default on");
+  assert.deepEqual([await opened({ inherit: true, herd: null }), await opened({ inherit: false, expire: 1 })], ["default off", "after off"]);
 });
 
 test("lookup with a wait gives up on the computation of another instance", async () => {

@@ -47,7 +47,7 @@ fn deliver(body: &[u8], signature: &str) -> Fallible<Outcome> {
 
 fn forward(id: &str, body: &[u8]) -> Fallible<StatusCode> {
     // Herd protection would serve a token after its expiry.
-    let tokens = Cache::open_with("tokens", CacheOptions::platform().without_herd())?;
+    let tokens = Cache::open_with("tokens", CacheOptions::default().without_herd())?;
     let token = tokens.get_or_try_insert_with_expiry("api", new_token)?;
     let limiter = RateLimiter::open("upstream", Rate::per_second(50).capacity(5))?;
     while let Some(refusal) = Some(limiter.take("api", 1)?).filter(|decision| !decision.allowed) {

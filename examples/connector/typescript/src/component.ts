@@ -10,7 +10,7 @@ const DAY = 86_400_000;
 
 const delivered = new Cache<boolean>("delivered");
 // Herd protection would serve a token after its expiry.
-const tokens = new Cache<string>("tokens", { inherit: true, herd: null });
+const tokens = new Cache<string>("tokens", { herd: null });
 const limiter = new RateLimiter("upstream", { count: 50, period: 1000, capacity: 5 });
 
 export const deliver = withErrorText(async (body: Bytes, signature: string): Promise<Outcome> => {

@@ -11,7 +11,7 @@ use std::error::Error;
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
-use bellwether_guest::{Cache, CacheOptions, StageChoice};
+use bellwether_guest::{Cache, CacheOptions};
 
 mod args;
 mod closure;
@@ -49,10 +49,6 @@ async fn app() -> Result<(), Box<dyn Error>> {
 }
 
 fn open(args: &Args) -> Result<Cache, bellwether_guest::Error> {
-    let stages = [&args.identity, &args.serializer, &args.compressor];
-    if args.expire.is_none() && stages.iter().all(|stage| **stage == StageChoice::Default) {
-        return Cache::open(&args.cache);
-    }
     let mut options = CacheOptions::default()
         .identity(args.identity.clone())
         .serializer(args.serializer.clone())

@@ -39,8 +39,8 @@ class Herd:
 class Cache:
     """A named cache with its own entries. It is opened by its first call, so it can be a global variable.
 
-    Without `expire`, `herd` and stages it has the platform's options; any of them replaces all of those. With `inherit`, each replaces only
-    itself, and `None` turns `expire` or `herd` off. A stage is the name under which it is registered, or `"none"`.
+    An option that you leave out is the platform's, and `None` turns `expire` or `herd` off. With `inherit=False`, these two are off unless you
+    give them. A stage is the name under which it is registered, or `"none"`.
 
     Each `version` has its own entries. After a failed computation, nobody tries again for the time `failures`, which replaces the platform's
     settings for failures. With `plain`, every value is stored in the form that all languages share, and comes back as after a `set`, on a miss too.
@@ -63,13 +63,11 @@ class Cache:
         failures: Duration | None = None,
         plain: bool = False,
         secrets: bool = False,
-        inherit: bool = False,
+        inherit: bool = True,
     ) -> None:
         self.name = text(name, "name")
         if not inherit:
             expire, herd = None if expire is MISSING else expire, None if herd is MISSING else herd
-            if all(option is None for option in (expire, herd, identity, serializer, compressor)):
-                expire = herd = MISSING
         # `MISSING` is the platform's option, and `None` is off.
         self._expire = expire if expire is MISSING else optional_millis(expire)
         self._herd = herd if herd is None or herd is MISSING else (millis(herd.herd_timeout), millis(herd.extend_timeout))
@@ -331,7 +329,7 @@ class Cache:
         return self._update(key, expire, tags, content).increment(integer(by, "increment", -(2**63), 2**63 - 1))
 
     def touch(self, key: str, *, expire: Duration | None = None, content: object = MISSING) -> bool:
-        """Restarts the expiry of an entry, with `expire` or else the cache's own. Returns false if there is no entry."""
+        """Restarts the expiry of an entry, with `expire` or else the cache's. Without both, it stays. Returns false if there is no entry."""
         return self._update(key, expire, (), content).touch()
 
     def set_if_absent(self, key: str, value: object, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> bool:

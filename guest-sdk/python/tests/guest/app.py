@@ -73,10 +73,10 @@ def cache_inherits_the_other_options(_):
         own.set("a", 1)
         return own.ttl("a")
 
-    assert ttl(serializer="json") == math.inf
+    assert ttl(inherit=False) == math.inf
     for options, seconds in [({"serializer": "json"}, 1100), ({"expire": 200}, 300), ({"herd": None}, 1000)]:
-        assert seconds - 30 < ttl(inherit=True, **options) <= seconds
-    assert ttl(inherit=True, expire=None, herd=None) == math.inf
+        assert seconds - 30 < ttl(**options) <= seconds
+    assert ttl(expire=None, herd=None) == math.inf
 
 
 def damaged_entry_is_not_updated(_):

@@ -115,7 +115,7 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
   },
   async minutes(name) {
     const left = (cache: Cache) => cache.set("key", 1).then(async () => String(Math.ceil(Number(await cache.ttl("key")) / 60_000)), String);
-    return Response.json([await left(new Cache(name, { inherit: true, serializer: "json" })), await left(new Cache(name, { serializer: "json" }))]);
+    return Response.json([await left(new Cache(name, { serializer: "json" })), await left(new Cache(name, { expire: null }))]);
   },
   noted: async (name) => new Response((await new Cache<string>("later").get(name)) ?? ""),
   async case(name) {

@@ -182,7 +182,7 @@ test("computed value is stored only if the serializer that the platform has chos
   assert.deepEqual(JSON.parse(await get("/types/postcard")), ["bigint 7", "bigint 7"]);
 });
 
-test("cache with `inherit` keeps the expiry of the platform", async () => {
+test("cache with an option keeps the expiry of the platform", async () => {
   assert.deepEqual(JSON.parse(await get("/minutes/hourly")), ["60", "Infinity"]);
 });
 

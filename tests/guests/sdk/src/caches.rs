@@ -84,7 +84,7 @@ pub(crate) async fn lifetimes() -> Result<()> {
     lives("bytes", Duration::from_mins(3)).await?;
     assert_eq!(cache.ttl("never set").await?, Ttl::Absent);
 
-    let forever = Cache::open_with("forever", CacheOptions::default())?;
+    let forever = Cache::open_with("forever", CacheOptions::default().without_expiry())?;
     forever.set("entry", &1).await?;
     assert_eq!(forever.ttl("entry").await?, Ttl::Persistent);
     Ok(())
@@ -259,8 +259,8 @@ pub(crate) async fn options_of_the_platform() -> Result<()> {
         assert_eq!(cache.get("stock").await?, Some(stock));
         Ok::<_, Error>(cache.ttl("stock").await? != Ttl::Persistent)
     };
-    let one_option = Cache::open_with("one", CacheOptions::platform().compressor(StageChoice::None))?;
+    let one_option = Cache::open_with("one", CacheOptions::default().compressor(StageChoice::None))?;
     assert!(expires(Cache::open("all")?).await? && expires(one_option.with_version(2)?).await? && expires(one_option).await?);
-    assert!(!expires(Cache::open_with("own", CacheOptions::default())?).await?);
+    assert!(!expires(Cache::open_with("own", CacheOptions::default().without_expiry())?).await?);
     Ok(())
 }

@@ -75,9 +75,11 @@ mod tests {
     use crate::Herd;
 
     #[test]
-    fn default_cache_options_leave_the_stages_to_the_platform() {
+    fn default_cache_options_leave_everything_to_the_platform() {
+        let off = options(&CacheOptions::default().without_herd().without_expiry(), None);
+        assert!(matches!((off.herd, off.expire), (wit::Herd::Off, wit::Expiry::Never)));
         let options = options(&CacheOptions::default(), None);
-        assert!(matches!((options.herd, options.expire), (wit::Herd::Off, wit::Expiry::Never)));
+        assert!(matches!((options.herd, options.expire), (wit::Herd::Default, wit::Expiry::Default)));
         assert!(matches!(
             (options.identity, options.serializer, options.compressor),
             (wit::Stage::Default, wit::Stage::Default, wit::Stage::Default)
