@@ -263,7 +263,7 @@ pub(crate) async fn touch(settings: &Settings, command: &Touch) -> Result<u8, Fa
     let cache = command.entry.cache(settings).await?.open_to_write()?;
     // A shell seldom has the settings of the service that wrote the entry.
     if command.expire.or(cache.expire()).is_none() {
-        return Err(Failure::usage("the cache has no expiry, so the entry would stay for ever: give --expire"));
+        return Err(Failure::usage("the cache has no expiry, so there is no time to restart with: give --expire"));
     }
     let found = cache.touch(key, command.expire).await?;
     output::yes_or_no(command.json, "found", found)

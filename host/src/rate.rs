@@ -39,8 +39,6 @@ pub(crate) struct CheckedRate {
     pub(crate) count: u32,
     pub(crate) period: Millis,
     pub(crate) capacity: u32,
-    /// See [`TakeRequest::max_kept`].
-    pub(crate) max_kept: Option<Millis>,
 }
 
 /// A request to add to the backlog of a key, which is the time until the key has its full capacity again.
@@ -53,8 +51,6 @@ pub struct TakeRequest {
     pub cost: u128,
     /// The largest backlog to which they are added.
     pub tolerance: u128,
-    /// A key that is written expires after this time, even if its backlog is longer.
-    pub max_kept: Option<Millis>,
 }
 
 impl Rate {
@@ -79,12 +75,7 @@ impl Rate {
     }
 
     pub(crate) fn check(self) -> Result<CheckedRate, Invalid> {
-        let rate = CheckedRate {
-            count: self.count,
-            period: Millis::new("period", self.period)?,
-            capacity: self.capacity,
-            max_kept: None,
-        };
+        let rate = CheckedRate { count: self.count, period: Millis::new("period", self.period)?, capacity: self.capacity };
         if rate.count == 0 || rate.capacity == 0 {
             return Err(Invalid::Rate { why: "has a count or a capacity of 0: give at least 1" });
         }
@@ -115,7 +106,7 @@ impl Decision {
 impl CheckedRate {
     pub(crate) fn request(self, cost: u32) -> Result<TakeRequest, Invalid> {
         let rest = self.capacity.checked_sub(cost).ok_or(Invalid::Cost { cost, capacity: self.capacity })?;
-        Ok(TakeRequest { ticks: self.count, cost: self.ticks(cost), tolerance: self.ticks(rest), max_kept: self.max_kept })
+        Ok(TakeRequest { ticks: self.count, cost: self.ticks(cost), tolerance: self.ticks(rest) })
     }
 
     /// What the store has decided for a key that had this backlog.
@@ -130,15 +121,9 @@ impl CheckedRate {
         }
     }
 
-    /// The time in which an empty key becomes full.
-    pub(crate) fn refill_time(self) -> Duration {
-        self.time(self.ticks(self.capacity))
-    }
-
-    /// The longest time until a backlog has shrunk by this much, or its key has expired.
+    /// The time until a backlog has shrunk by this much.
     fn time(self, ticks: u128) -> Duration {
-        let millis = u64::try_from(ticks.div_ceil(u128::from(self.count) * 1_000)).unwrap_or(u64::MAX);
-        Duration::from_millis(self.max_kept.map_or(millis, |max| millis.min(max.millis())))
+        Duration::from_millis(u64::try_from(ticks.div_ceil(u128::from(self.count) * 1_000)).unwrap_or(u64::MAX))
     }
 
     /// The time in which a key gains this many units.

@@ -2160,7 +2160,8 @@ pub mod bellwether {
             pub struct Options<'a> {
                 /// Each version has its own entries. None is the platform's version, and an empty text is no version.
                 pub version: ::core::option::Option<_rt::String>,
-                /// The expiry of entries that are stored without their own.
+                /// The expiry of entries that are stored without their own. If the platform sets none either, `vacancy.fill` stores a value for 24
+                /// hours, and other entries have no expiry.
                 pub expire: Expiry,
                 pub herd: Herd,
                 /// Derives an entry's name in the store from its key and content.
@@ -2214,7 +2215,8 @@ pub mod bellwether {
                 pub wait: Wait,
                 /// The tags of the values to compute. A value is not stored if one of them is invalidated during its computation.
                 pub tags: _rt::Vec<_rt::String>,
-                /// The CRC-32 of hits that the caller could not decode. An entry that still has such a value counts as missing.
+                /// The CRC-32 of hits that the caller could not decode. An entry that still has such a value counts as missing, unless it is a
+                /// counter.
                 pub unreadable: _rt::Vec<u32>,
                 pub extension: ::core::option::Option<&'a Extension>,
             }
@@ -2509,7 +2511,8 @@ pub mod bellwether {
                 /// Stores this value. An entry that exists keeps its expiry, unless the options have one.
                 Set(Cbor),
                 Delete,
-                /// Restarts the expiry, and keeps the value. Does nothing if the entry is missing.
+                /// Restarts the expiry, and keeps the value. Does nothing if the entry is missing, or if neither the options nor the cache have
+                /// an expiry.
                 Touch,
                 /// Adds to a counter. A missing one begins at 0, and only then gets the expiry. A value or a sum that is no `s64` is `invalid`.
                 /// In a cache without a serializer, a counter is a decimal number in ASCII.
@@ -2681,7 +2684,8 @@ pub mod bellwether {
             /// A change for which the caller need not see the value.
             #[derive(Clone)]
             pub enum Operation {
-                /// Restarts the expiry. Nothing else changes, so the tags of the options do not apply.
+                /// Restarts the expiry. Nothing else changes, so the tags of the options do not apply. If neither the options nor the cache
+                /// have an expiry, the entry keeps its own.
                 Touch,
                 /// As in `change`.
                 Increment(i64),
@@ -5098,6 +5102,7 @@ pub mod bellwether {
                 ///
                 /// Only a value that completes a refresh can be refused, however late it comes. It does not replace a newer value, and is not stored
                 /// after a tag of the stale one was invalidated. A deleted entry stays deleted until both times of the herd protection have passed.
+                /// A deletion or an invalidation on this resource ends the refresh, so a later value is stored.
                 #[allow(async_fn_in_trait)]
                 pub async fn set(
                     &self,
@@ -6968,7 +6973,8 @@ pub mod bellwether {
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
                 /// Changes an entry as `revise` and `commit` would, but in a few round trips, however many callers want the same entry. The
-                /// expiry and the tags of the options have the meaning of `commit-options`.
+                /// expiry and the tags of the options have the meaning of `commit-options`. A new entry has no stale period, and a stale value that
+                /// was not computed counts as missing for `increment` and `set-if-absent`.
                 #[allow(async_fn_in_trait)]
                 pub async fn apply(
                     &self,

@@ -77,7 +77,8 @@ impl Cache {
     }
 
     /// Restarts the expiry of an entry with `expire`, or with that of the cache. A stale value becomes fresh. Nothing else changes, so the
-    /// tags of this handle do not apply. Returns false if there is no entry.
+    /// tags of this handle do not apply. Returns false if there is no entry. If neither the call nor the cache has an expiry, the entry
+    /// keeps its own.
     ///
     /// # Errors
     /// As [`Cache::update`].

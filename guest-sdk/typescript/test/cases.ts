@@ -352,7 +352,7 @@ export const CASES: Record<string, Case> = {
   },
 
   async "entry of another type is replaced"(name) {
-    await new Cache(name).setMany(Object.entries({ a: 1, b: 2, c: "kept" }));
+    await new Cache(name).setMany(Object.entries({ a: true, b: 2.5, c: "kept" }));
     const cache = new Cache(name, { parse: text });
     await rejects(cache.get("a"), sdk.DecodeError, /another type/);
     equal(await cache.get("a").catch(({ cause }) => cause.message), "not a text");

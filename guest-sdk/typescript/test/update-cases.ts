@@ -155,7 +155,32 @@ export const UPDATE_CASES: Record<string, Case> = {
     await pass(30);
     await rejects(cache.getOrCompute("failed", refuse, { failures: MINUTE }), RangeError);
     await cache.getOrCompute("filled", () => cache.increment("filled").then(() => 9));
-    equal([await cache.increment("stale"), await cache.increment("failed"), await cache.get("filled")], [2, 1, 1]);
+    equal([await cache.update("stale", (old) => Number(old) + 1), await cache.increment("failed"), await cache.get("filled")], [2, 1, 1]);
+  },
+
+  async "computed value expires unless the cache says never, and touch removes no expiry"(name) {
+    const cache = new Cache(name);
+    await cache.getOrCompute("a", () => 1);
+    await new Cache(name, { expire: null }).getOrCompute("b", () => 1);
+    equal([await cache.touch("a"), await cache.touch("none"), await minutesLeft(cache, "a"), await cache.ttl("b")], [true, false, 24 * 60, Infinity]);
+  },
+
+  async "counter and marker have no stale period"(name, pass) {
+    const cache = new Cache(name, { herd: { herdTimeout: MINUTE, extendTimeout: MINUTE } });
+    await cache.set("begun", 5, { expire: 10 });
+    await cache.increment("counter", 1, { expire: MINUTE });
+    await cache.touch("counter", { expire: 10 });
+    await cache.setIfAbsent("marker", "first", { expire: 10 });
+    await pass(30);
+    equal([await cache.exists("counter"), await cache.exists("marker"), await cache.increment("begun")], [false, false, 1]);
+  },
+
+  async "lookup replaces a computed number but no counter"(name) {
+    const [cache, texts] = [new Cache(name), new Cache<string>(name, { parse: (value) => (typeof value === "string" ? value : refuse()) })];
+    await cache.increment("counter", 300);
+    await cache.getOrCompute("computed", () => 300);
+    for (const key of ["counter", "computed"]) equal(await texts.getOrCompute(key, () => "text"), "text");
+    equal([await cache.get("counter"), await cache.get("computed")], [300, "text"]);
   },
 
   async "counter is never rounded, and does not overflow"(name) {
@@ -227,7 +252,7 @@ export const UPDATE_CASES: Record<string, Case> = {
 
   async "update of a stale value discards its refresh"(name, pass) {
     const cache = new Cache<number>(name, { herd: { herdTimeout: MINUTE, extendTimeout: MINUTE }, expire: HOUR });
-    await cache.set("key", 1, { expire: 10 });
+    await cache.getOrCompute("key", () => 1, { expire: 10 });
     await pass(30);
     await cache.getOrCompute("key", async () => {
       equal([await cache.increment("key"), await cache.update("key", (old = 0) => old + 1)], [2, 3]);

@@ -91,7 +91,7 @@ impl Cache {
     /// then on. The store adds the number itself, so a busy counter has no conflicts.
     pub(crate) async fn increment_in_store(&self, key: &str, by: i64) -> Result<i64, Error> {
         let increment = async {
-            let kept = self.inner.expiry.lifetime(None)?.kept;
+            let kept = self.inner.expiry.exact_lifetime(None)?.kept;
             let key = [self.stored_key((key, None)).await?];
             self.count_bytes(key.iter().map(|key| key.len() + NUMBER))?;
             let _invalidation = self.invalidate_local(&key);

@@ -46,8 +46,6 @@ pub(super) struct Warnings {
     /// The buckets of which the log has said that they leave out a compressor.
     #[cfg(any(test, feature = "component"))]
     pub(super) buckets: OncePerName,
-    /// The caches of which the log has said that their pinned expiry weakens a rate.
-    pub(super) weakened_rates: OncePerName,
     /// The tenants and caches of which the log has said that they lack a key of the platform.
     #[cfg(feature = "component")]
     pub(super) replaced_keys: OncePerName,

@@ -405,7 +405,8 @@ impl Cache {
         self.inner.pipeline.compress_from
     }
 
-    /// How long entries live that are set without an expiry of their own; `None`: until they are deleted.
+    /// How long entries live that are set without an expiry of their own; `None`: until they are deleted. For computed values, see
+    /// [`CacheSettings::expire`].
     #[must_use]
     pub fn expire(&self) -> Option<Duration> {
         self.inner.expiry.default()

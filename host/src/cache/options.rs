@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Keeps many readers from computing one entry at the same time. The first reader after the expiry finds nothing and computes a
-/// fresh value; the others still get the stale one. Does not concern entries without an expiry.
+/// fresh value; the others still get the stale one. Does not concern counters, markers, and entries without an expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(alias("thundering herd", "stale-while-revalidate"))]
 pub struct Herd {

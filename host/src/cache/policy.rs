@@ -12,6 +12,9 @@ use crate::error::{Denied, Error, Invalid, StageKind};
 use crate::stage::{StageChoice, StageId};
 use crate::util::backoff::random;
 
+/// The expiry of a computed value if nobody has chosen one. It ends the effect of a lost invalidation, and frees the store's memory.
+const COMPUTED_EXPIRY: Millis = Millis::seconds(24 * 60 * 60);
+
 /// What the platform has decided for one cache. It borrows the settings, because a plugin may open a cache in every call.
 #[derive(Clone, Copy)]
 pub(super) struct Policy<'a> {
@@ -45,6 +48,8 @@ pub(super) struct ResolvedSettings<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Expiry {
     default: Option<Millis>,
+    /// Whether the settings have an `expire`, even one that says "never".
+    is_chosen: bool,
     pinned: bool,
     max: Option<Millis>,
     pub(super) rules: FreshnessRules,
@@ -82,8 +87,10 @@ impl<'a> Policy<'a> {
         let default = to_millis(expire)?;
         let max = shorter(self.get(|it| it.max_expire).flatten(), own.max_expire.flatten());
         let max = max.map(|time| Millis::new("max-expire", time)).transpose()?;
-        let lifetimes = Expiry { default, pinned: self.pins(Pinned::Expire), max, rules };
-        lifetimes.exact_lifetime(None)?;
+        let pinned = self.pins(Pinned::Expire);
+        let is_chosen = self.get(|it| it.expire).is_some() || own.expire.is_some() && !pinned;
+        let lifetimes = Expiry { default, is_chosen, pinned, max, rules };
+        lifetimes.longest(None)?;
         let max_wait = self.complete(own, |it| it.max_wait).flatten();
         max_wait.map(|time| Millis::new("max-wait", time)).transpose()?;
         let rate = self.get(|it| it.rate);
@@ -262,9 +269,19 @@ impl Expiry {
         Ok(self.rules.lifetime(self.expire(own)?, random())?)
     }
 
-    /// The same without jitter. Counters, sessions and markers must not end early, and nobody computes them again.
+    /// The same without jitter and without a stale period. Counters and markers have to end on time, and nobody computes them again.
     pub(super) fn exact_lifetime(self, own: Option<Duration>) -> Result<EntryLifetime, Error> {
+        Ok(EntryLifetime { due: None, kept: self.expire(own)? })
+    }
+
+    /// The lifetime with the stale period, and without jitter.
+    pub(super) fn full_lifetime(self, own: Option<Duration>) -> Result<EntryLifetime, Error> {
         Ok(self.rules.lifetime(self.expire(own)?, 0)?)
+    }
+
+    /// The rules for a computed value with this expiry.
+    pub(super) fn for_computed(self, own: Option<Duration>) -> Self {
+        if self.is_chosen || own.is_some() { self } else { Self { default: Some(COMPUTED_EXPIRY), ..self } }
     }
 
     /// A time of an entry, shortened to `max_expire`.
@@ -273,10 +290,9 @@ impl Expiry {
         self.max.map_or(time, |max| time.min(max.duration()))
     }
 
-    /// The longest expiry that a caller can get, and the setting that decides it.
-    pub(super) fn bound(self) -> Option<(Millis, &'static str)> {
-        let pinned = self.default.filter(|_| self.pinned).map(|time| (time, "the pinned `expire`"));
-        shorter(pinned, self.max.map(|time| (time, "`max_expire`")))
+    /// The longest expiry that a caller can get.
+    pub(super) fn bound(self) -> Option<Millis> {
+        shorter(self.default.filter(|_| self.pinned), self.max)
     }
 
     fn expire(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
@@ -291,7 +307,7 @@ impl Expiry {
 
     /// The longest time for which the store keeps an entry that is set with this expiry; `None`: until it is deleted.
     pub(super) fn longest(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
-        Ok(self.exact_lifetime(own)?.kept)
+        Ok(self.full_lifetime(own)?.kept)
     }
 
     /// The expiry of entries that are set without one.

@@ -42,8 +42,7 @@ impl Caches {
     /// the store.
     ///
     /// Each rate has its own keys, and all versions of the cache share them. They are no entries, but [`Cache::clear`] resets them.
-    /// A pinned expiry or `max_expire` also ends the keys of a caller's own rate. That weakens a rate which refills more slowly, and
-    /// the log says so.
+    /// A key expires when it is full again, whatever the cache's `expire` and `max_expire` are.
     ///
     /// # Errors
     /// [`Error::Invalid`] for an invalid name, and for a rate that is invalid or missing. [`Error::Denied`] if the platform pins another rate.
@@ -65,21 +64,7 @@ impl Cache {
             );
         }
         let rate = own.or(default).ok_or(Invalid::Rate { why: "is missing: give one, or set `rate` for this cache" })?;
-        let (is_own, rate) = (Some(rate) != default, rate.check()?);
-        let bound = self.inner.expiry.bound().filter(|(most, _)| is_own && most.duration() < rate.refill_time());
-        if let Some((most, setting)) = bound
-            && self.inner.warnings.weakened_rates.is_first(self.name())
-        {
-            tracing::warn!(
-                tenant = self.tenant(),
-                cache = self.name(),
-                expire = ?most.duration(),
-                refill = ?rate.refill_time(),
-                "{setting} weakens a rate limit, because its keys expire before they are refilled: \
-                 give this cache the `rate`, or a longer time"
-            );
-        }
-        Ok(RateLimiter { cache: self.clone(), rate: CheckedRate { max_kept: bound.map(|(most, _)| most), ..rate } })
+        Ok(RateLimiter { cache: self.clone(), rate: rate.check()? })
     }
 }
 

@@ -108,15 +108,16 @@ pub(crate) struct Defaults {
 }
 
 impl CacheSettings {
-    /// How long entries live that are set without an expiry of their own, from 1 ms to 100 years. `None`, the default: until they
-    /// are deleted.
+    /// How long entries live that are set without an expiry of their own, from 1 ms to 100 years. `None`: until they are deleted.
+    ///
+    /// If this is left out, a computed value lives for 24 hours, and any other entry until it is deleted.
     #[doc(alias = "TTL")]
     pub fn expire(self, expire: impl Into<Option<Duration>>) -> Self {
         Self { expire: Some(expire.into()), ..self }
     }
 
     /// The longest expiry of an entry. A longer one, or none, is shortened to this, and a shorter one stays. Callers and guests cannot
-    /// raise the platform's. `None`, the default: no limit.
+    /// raise the platform's. `None`, the default: no limit. It does not apply to the keys of rate limiters.
     ///
     /// Herd protection keeps a stale value beyond its expiry, so [pin](Self::pin) that too if the time has to bound an entry's life.
     #[doc(alias = "TTL")]
@@ -255,7 +256,7 @@ impl CacheSettings {
     }
 
     /// Whether an entry that cannot be read is a miss for [`Cache::lookup`] and for callers with a computation, of which one
-    /// replaces it. If not, they get the error, as [`Cache::get`] always does. True by default.
+    /// replaces it. If not, they get the error, as [`Cache::get`] always does. True by default. A counter is never replaced.
     pub fn replace_unreadable(self, replaces: bool) -> Self {
         Self { replace_unreadable: Some(replaces), ..self }
     }

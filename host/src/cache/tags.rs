@@ -104,6 +104,7 @@ impl Cache {
             check_tag(tag)?;
             self.require_envelope("tags")?;
             self.wait_for_fills().await;
+            self.inner.pending_claims.note_deleted_where(|_, tags| tags.iter().any(|known| known.name == tag));
             // Near caches have no entries with tags. Any value that is being computed may get the tag.
             let _invalidation = self.inner.ongoing.in_process.invalidate_all(key_prefix);
             self.end_generation(&tag_key(key_prefix, tag)).await

@@ -21,6 +21,7 @@ mod compute;
 mod custom_stages;
 #[cfg(feature = "encryption")]
 mod encryption;
+mod expiry;
 mod failing_source;
 mod fallbacks;
 mod foreign_layout;

@@ -122,10 +122,11 @@ pub(super) struct Cache {
     /// Keeps entries apart from those of other versions, for example "2" in a release whose values have another type. "" is no
     /// version.
     pub(super) version: Option<String>,
-    /// Herd protection for caches that are opened without options. When an entry expires, one reader computes the new value,
+    /// Herd protection for caches that do not choose their own. When an entry expires, one reader computes the new value,
     /// within `extend_timeout`. The other readers get the old value, for at most `timeout`. By default there is none.
     pub(super) herd: Option<OrNone<Herd>>,
-    /// How long entries live that have no expiry of their own. By default they stay until they are deleted.
+    /// How long entries live that have no expiry of their own. By default a computed value lives for 24 hours, and any other entry
+    /// until it is deleted. With "none", computed values stay too.
     pub(super) expire: Option<OrNone<Time>>,
     /// The longest expiry of an entry. A longer one, or none, is shortened to this. By default there is no limit.
     pub(super) max_expire: Option<OrNone<Time>>,

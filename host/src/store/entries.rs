@@ -85,8 +85,7 @@ pub trait EntryStore: Send + Sync {
     fn touch<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome>;
 
     /// Adds a cost to the backlog of a rate limiter's key, unless the backlog is above the tolerance. Returns the backlog from before, in
-    /// ticks, which is at most the tolerance plus the cost. The key expires with its backlog, or after
-    /// [`TakeRequest::max_kept`]. Not repeated on a lost connection.
+    /// ticks, which is at most the tolerance plus the cost. The key expires with its backlog. Not repeated on a lost connection.
     fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128>;
 
     /// Deletes entries in one round trip per node, and returns how many existed. Placeholders and failures are deleted too but not counted;
@@ -375,10 +374,11 @@ pub enum Counter<'a> {
 /// A request to restart the expiry of an entry.
 #[derive(Debug, Clone)]
 pub struct TouchRequest {
-    /// When the value is due to be refreshed, from now; `None`: never.
+    /// When the value is due to be refreshed, from now; `None`: never. An entry that has no such time in its envelope gets none, and
+    /// expires then instead.
     pub due: Option<Millis>,
-    /// As [`FillRequest::kept`].
-    pub kept: Option<Millis>,
+    /// How long the store keeps any other entry.
+    pub kept: Millis,
     /// If the entry has tags, they have to be these. `None` for an entry without an envelope.
     pub tags: Option<Vec<Tag>>,
 }

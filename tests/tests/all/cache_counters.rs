@@ -93,8 +93,9 @@ async fn increment_with_tags_or_herd_agrees_with_the_swap_byte_for_byte() {
             assert_eq!(cache.increment("k", count, None).await, Ok(count));
             let stored = store.get(&key).await.unwrap().unwrap();
             let (known, (written, payload)) = (tags(&stored), Envelope::open(&key, stored).unwrap());
+            let (took, expires) = if herd.is_some() { (7, Some(1 << 50)) } else { (0, None) };
             // Ahead of the clock, so that both ways write the same time.
-            let whole = Envelope { created: 1 << 50, took: 7, ..written }.seal_with(&known, &payload).unwrap();
+            let whole = Envelope { created: 1 << 50, took, expires, ..written }.seal_with(&known, &payload).unwrap();
             for by in [0, 1, -1, 123_456_789] {
                 let is_exact = [count, count.saturating_add(by)].iter().all(|number| number.unsigned_abs() < 1 << 53);
                 assert_eq!(agree(whole.clone(), by).await, is_exact, "{serializer}, {} tags: {count} + {by}", names.len());
@@ -104,10 +105,10 @@ async fn increment_with_tags_or_herd_agrees_with_the_swap_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn increment_of_a_stale_counter_voids_its_refresh_and_keeps_its_expiry() {
+async fn increment_of_a_stale_computed_number_voids_its_refresh_and_keeps_its_expiry() {
     let server = Server::start().unwrap();
     let cache = Caches::new(StoreBuilder::new(server.url()).open().await.unwrap()).cache("views").herd(HERD).open().unwrap();
-    cache.increment("k", 1, Some(MS)).await.unwrap();
+    cache.get_or_try_insert_with_expiry("k", || async { Ok::<_, String>((1, MS)) }).await.unwrap();
     sleep(20 * MS).await;
     let Ok(Found::<i64>::Vacant(refresh)) = cache.lookup("k", Duration::ZERO).await else { panic!("it is stale") };
     assert_eq!(cache.increment("k", 1, Some(9 * HOUR)).await, Ok(2));

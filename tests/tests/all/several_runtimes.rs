@@ -249,7 +249,11 @@ fn refresh_that_begins_after_its_timeout_is_still_stored() {
     // It returns when the claim is released.
     run(&runtime(), caches.wait_idle());
     run(&own, async {
-        while carts.ttl("key").await.unwrap() != Ttl::Persistent {
+        while carts
+            .ttl("key")
+            .await
+            .is_ok_and(|ttl| !matches!(ttl, Ttl::Remaining(left) if left > NEVER + Duration::from_hours(23)))
+        {
             sleep(MOMENT / 10).await;
         }
     });

@@ -175,7 +175,7 @@ def update_keeps_expiry_and_tags_unless_it_has_its_own(_):
     assert (timed.set_if_absent("g", 1, expire=120), timed.set_if_absent("g", 2, expire=300)) == (True, False)
     assert [math.ceil(cache.ttl(key) / 60) for key in "abcdefg"] == [1, 5, 1, 15, 5, 15, 2]
     assert cache.touch("g", expire=30) and 20 < cache.ttl("g") <= 30
-    assert cache.touch("g") and timed.increment("g") == 2 and cache.ttl("g") == math.inf
+    assert cache.touch("g") and timed.increment("g") == 2 and 20 < cache.ttl("g") <= 30
     assert cache.invalidate_tag("t") and cache.get_many(list("abcd")) == [None, "1", None, None]
     assert cache.invalidate_tag("u") and cache.increment("b") == cache.get("b") == 1
 
@@ -184,12 +184,37 @@ def update_keeps_expiry_and_tags_unless_it_has_its_own(_):
 def update_sees_stale_values_but_no_computations_or_failures(world):
     stale.set_many({"a": 1, "b": 1}, expire=0.05)
     world.pause(0.1)
-    assert stale.increment("a") == 2 and stale.touch("b", expire=60)
+    assert stale.update("a", lambda count: count + 1) == 2 and stale.touch("b", expire=60)
     assert stale.get_or_compute_many(["a", "b"], lambda keys: keys) == ["a", 1]
     assert (cache.get_or_compute("a", lambda: cache.increment("a") + 10), cache.get("a")) == (11, 1)
     fails(OSError, Cache("cases", failures=60).get_or_compute, "b", broken)
     assert not cache.touch("b") and cache.set_if_absent("b", 1)
     assert (cache.get_or_compute("b", never), cache.ttl("b")) == (1, math.inf)
+
+
+@case
+def computed_value_expires_unless_the_cache_says_never(_):
+    lasting = Cache("cases", expire=None)
+    cache.get_or_compute("a", lambda: 1)
+    lasting.get_or_compute("b", lambda: 1)
+    assert (math.ceil(cache.ttl("a") / 3600), cache.ttl("b")) == (24, math.inf)
+
+
+@case
+def counter_and_marker_have_no_stale_period(world):
+    stale.set("begun", 5, expire=0.05)
+    assert stale.increment("counter", expire=60) == 1 and stale.touch("counter", expire=0.05)
+    assert stale.set_if_absent("marker", "first", expire=0.05)
+    world.pause(0.1)
+    assert (stale.exists("counter"), stale.exists("marker"), stale.increment("begun")) == (False, False, 1)
+
+
+@case
+def lookup_replaces_a_computed_number_but_no_counter(_):
+    cache.increment("counter", 300)
+    cache.get_or_compute("computed", lambda: 300)
+    assert [cache.get_or_compute(key, lambda: "text", type=str) for key in ("counter", "computed")] == ["text", "text"]
+    assert cache.get_many(["counter", "computed"]) == [300, "text"]
 
 
 @case
@@ -273,7 +298,7 @@ def update_of_a_stale_value_discards_its_only_refresh(world):
         assert (stale.increment("a"), stale.update("a", lambda count: count + 1), stale.get_or_compute("a", never)) == (2, 3, 3)
         return 10
 
-    stale.set_many({"a": 1, "b": 1}, expire=0.05)
+    stale.get_or_compute_many(["a", "b"], lambda _: [1, 1], expire=0.05)
     world.pause(0.1)
     assert (stale.get_or_compute("a", refresh, expire=60), stale.increment("a")) == (10, 4)
     assert (stale.get("b"), stale.increment("b"), stale.get("b")) == (None, 2, 2)

@@ -1,10 +1,11 @@
 // Caches in memory. They have no stages, but refuse the values that the serializer `json` or no serializer would.
 
 import { attempt, fail, failure } from "../calls";
+import { add } from "../counter";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
 import { limit } from "./rate-limits";
-import { type Access, apply, revise } from "./revisions";
+import { type Access, type Origin, apply, revise } from "./revisions";
 import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, refuse, store, timeOf } from "./store";
 import { checkValue, valueFormOf } from "./values";
 
@@ -14,6 +15,9 @@ const MAX_PATTERN = 1024;
 const MAX_CONTENT = 2 ** 20;
 const MAX_BATCH_ENTRIES = 10_000;
 const MAX_BATCH_BYTES = 64 * 2 ** 20;
+
+/** The expiry of a computed value if nobody has chosen one. */
+const COMPUTED_EXPIRY = 86_400_000n;
 
 type Content = Uint8Array | undefined;
 
@@ -32,6 +36,7 @@ class Cache implements wit.Cache {
   readonly #form: wit.ValueForm;
   readonly #hasIdentity: boolean;
   readonly #expire: bigint | undefined;
+  readonly #computedExpire: bigint | undefined;
   readonly #herd: { herdTimeout: bigint; extendTimeout: bigint } | undefined;
 
   constructor(name: string, { version = "", expire, herd, identity, serializer }: wit.CacheOptions) {
@@ -40,6 +45,7 @@ class Cache implements wit.Cache {
     this.#form = valueFormOf(serializer);
     this.#hasIdentity = identity.tag !== "none";
     this.#expire = timeOf(expire);
+    this.#computedExpire = expire.tag === "default" ? COMPUTED_EXPIRY : undefined;
     this.#herd = herd.tag === "on" ? herd.val : undefined;
     checkName("cache name", name);
     if (version !== "") checkName("version", version);
@@ -67,9 +73,14 @@ class Cache implements wit.Cache {
     return keys.map((key, at) => {
       // The value of a key or a content that is too large is computed all the same.
       const isUnstored = checks[at]?.tag === "err" || (store.isDown && wait.tag === "forever");
-      if (isUnstored) return { tag: "vacant", val: this.#vacancy({ cache: this.#name, key }, undefined) };
+      const unstored = (): wit.Outcome => ({ tag: "vacant", val: this.#vacancy({ cache: this.#name, key }, undefined) });
+      if (isUnstored) return unstored();
       const entry = this.#entry(key, content);
-      if (entry.value !== undefined && unreadable.length > 0 && unreadable.includes(crc32(entry.value.cbor))) remove(entry);
+      if (entry.value !== undefined && unreadable.length > 0 && unreadable.includes(crc32(entry.value.cbor))) {
+        if (entry.value.isComputed || !isCounter(entry.value.cbor, this.#form)) remove(entry);
+        else if (wait.tag === "forever") return unstored();
+        else fail(failure("corrupt", `the counter ${JSON.stringify(key)} has another type than the caller expects: read it as an integer`));
+      }
       if (isDue(entry)) return { tag: "vacant", val: this.#vacancy(entry, this.#claim(entry, tags)) };
       if (entry.value !== undefined) return { tag: "hit", val: entry.value.cbor };
       return entry.failure === undefined ? { tag: "busy" } : { tag: "failed", val: entry.failure.why };
@@ -82,7 +93,7 @@ class Cache implements wit.Cache {
     checkOptions({ expire, tags });
     for (const [, cbor] of entries) checkValue(this.#form, cbor);
     checkBatchBytes(entries.map(([, cbor]) => cbor));
-    for (const [key, cbor] of entries) this.#write(this.#entry(key, content), cbor, expire, tags);
+    for (const [key, cbor] of entries) this.#write(this.#entry(key, content), cbor, { expire, tags }, { hasStalePeriod: true, isComputed: false });
   }
 
   ttl(keys: string[], { content }: wit.EntryOptions): wit.TimeToLive[] {
@@ -144,7 +155,8 @@ class Cache implements wit.Cache {
       form: this.#form,
       read,
       check: checkOptions,
-      write: (cbor, { expire, tags }, old) => this.#write(read(), cbor, expire, tags, old),
+      hasExpiry: this.#expire !== undefined,
+      write: (cbor, options, origin, old) => this.#write(read(), cbor, options, origin, old),
       remove: () => remove(read()),
     };
   }
@@ -178,7 +190,7 @@ class Cache implements wit.Cache {
     return { tag: "miss" };
   }
 
-  #write(entry: Entry, cbor: Uint8Array, expire: bigint | undefined, tags: string[], old?: Entry["value"]): void {
+  #write(entry: Entry, cbor: Uint8Array, { expire, tags }: wit.FillOptions, origin: Origin, old?: Entry["value"]): void {
     checkOptions({ expire, tags });
     checkValue(this.#form, cbor);
     const lifetime = expire ?? this.#expire;
@@ -188,7 +200,8 @@ class Cache implements wit.Cache {
     // The result of a refresh is discarded, but no second one begins before its end.
     if (entry.claim !== undefined) entry.claim.isVoided = true;
     entry.writes = (entry.writes ?? 0) + 1;
-    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: old?.staleUntil ?? expires + Number(this.#herd?.herdTimeout ?? 0) };
+    const staleUntil = old?.staleUntil ?? expires + (origin.hasStalePeriod ? Number(this.#herd?.herdTimeout ?? 0) : 0);
+    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil, isComputed: origin.isComputed };
   }
 
   #claim(entry: Entry, tags: string[]): Entry["claim"] {
@@ -205,7 +218,8 @@ class Cache implements wit.Cache {
         if (claim === undefined) return "without-store";
         checkAvailable();
         if (!isValid() || claim.isVoided === true || tags.some((tag) => claim.invalidated.has(tag))) return "outdated";
-        this.#write(entry, cbor, expire, [...claim.tags, ...tags]);
+        const options = { expire: expire ?? this.#computedExpire, tags: [...claim.tags, ...tags] };
+        this.#write(entry, cbor, options, { hasStalePeriod: true, isComputed: true });
         return "stored";
       },
       // As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error.
@@ -234,6 +248,10 @@ function withoutExpired(entry: Entry): Entry {
 /** Whether the next caller has to compute the entry. */
 function isDue({ value, failure, claim }: Entry): boolean {
   return (value?.expires ?? 0) <= store.now && failure === undefined && (claim?.until ?? 0) <= store.now;
+}
+
+function isCounter(cbor: Uint8Array, form: wit.ValueForm): boolean {
+  return attempt(() => add(cbor, 0n, form)).tag === "ok";
 }
 
 /** Returns whether there was a value. */

@@ -3,18 +3,25 @@
 import { fail, failure } from "../calls";
 import { add } from "../counter";
 import type * as wit from "../host";
-import { type Entry, refuse } from "./store";
+import { type Entry, refuse, store } from "./store";
 
 /** Takes the place of the host's deadline, because the clock does not move by itself. */
 const MAX_CONFLICTS = 100;
 
+/** How a value has come about. */
+export interface Origin {
+  readonly hasStalePeriod: boolean;
+  readonly isComputed: boolean;
+}
+
 /** What a revision needs of its cache. */
 export interface Access {
   readonly form: wit.ValueForm;
+  readonly hasExpiry: boolean;
   read(): Entry;
   check(options: wit.FillOptions): void;
   /** The entry keeps the expiry of `old`, if that is given. */
-  write(cbor: Uint8Array, options: wit.FillOptions, old: Entry["value"]): void;
+  write(cbor: Uint8Array, options: wit.FillOptions, origin: Origin, old: Entry["value"]): void;
   remove(): void;
 }
 
@@ -47,7 +54,9 @@ export function revise(access: Access): [Uint8Array | undefined, wit.Revision] {
 
 export function apply(access: Access, operation: wit.Operation, options: wit.FillOptions): wit.Applied {
   access.check(options);
-  const old = access.read().value;
+  const stored = access.read().value;
+  const hasEnded = stored !== undefined && stored.expires <= store.now && !stored.isComputed && operation.tag !== "touch";
+  const old = hasEnded ? undefined : stored;
   if (operation.tag === (old === undefined ? "touch" : "set-if-absent")) return { tag: "skipped" };
   if (operation.tag === "touch") return perform(access, old, operation, { ...options, tags: [] });
   return perform(access, old, operation.tag === "set-if-absent" ? { tag: "set", val: operation.val } : operation, options);
@@ -55,16 +64,19 @@ export function apply(access: Access, operation: wit.Operation, options: wit.Fil
 
 function perform(access: Access, old: Entry["value"], change: wit.Change, { expire, tags }: wit.FillOptions): wit.CommitOutcome & wit.Applied {
   const options = { expire, tags: tags.length > 0 ? tags : (old?.tags ?? []) };
+  // An update gives no entry a stale period. Only an entry that has one stays a value that lookups refresh.
+  const hasStalePeriod = old !== undefined && old.expires < old.staleUntil;
+  const origin = { hasStalePeriod, isComputed: hasStalePeriod && old.isComputed };
   if (change.tag === "delete") access.remove();
-  if (change.tag === "set") access.write(change.val, options, expire === undefined ? old : undefined);
-  if (change.tag === "touch" && old !== undefined) {
+  if (change.tag === "set") access.write(change.val, options, origin, expire === undefined ? old : undefined);
+  if (change.tag === "touch" && old !== undefined && (expire !== undefined || access.hasExpiry)) {
     // Only the expiry changes, so a refresh goes on.
     const { claim } = access.read();
-    access.write(old.cbor, options, undefined);
+    access.write(old.cbor, options, { hasStalePeriod, isComputed: old.isComputed }, undefined);
     access.read().claim = claim;
   }
   if (change.tag !== "increment") return { tag: "done" };
   const { sum, cbor } = add(old?.cbor, change.val, access.form);
-  access.write(cbor, options, old);
+  access.write(cbor, options, origin, old);
   return { tag: "sum", val: sum };
 }

@@ -15,6 +15,7 @@ use crate::cache::metrics::Operation;
 use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::pipeline::EncodedValue;
 use crate::cache::tags::{TagPreconditions, TagSnapshot};
+use crate::cache::update::counter;
 use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{Millis, millis};
 use crate::envelope::{Digests, Envelope, Tag};
@@ -130,6 +131,11 @@ impl Cache {
             }
             AnsweredClaim::None => (WriteCondition::Anything, 0),
         };
+        // A time of 0 marks a counter, so a computed value that could be taken for one has at least 1 ms. Any other saves the field.
+        let needs_time = !matches!(answer.claim, AnsweredClaim::None)
+            && (lifetime.due.is_some()
+                || matches!(answer.payload, Payload::Cbor(value) if counter::read(value, pipeline.serializer.is_none()).is_some()));
+        let took = took.max(needs_time.into());
         let request = match answer.payload {
             Payload::Cbor(value) => self.fill_request(key, pipeline.encode(value.clone()).await?, lifetime, took, tags)?,
             Payload::Encoded(value) => self.fill_request(key, value.clone(), lifetime, took, tags)?,

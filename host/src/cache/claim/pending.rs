@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::task;
 use tokio::time::Instant;
 
 use super::lease::ClaimLease;
 use crate::cache::Cache;
 use crate::cache::tags::TagPreconditions;
 use crate::clock::after;
-use crate::envelope::{Claim, tags};
+use crate::envelope::{Claim, Tag, tags};
 use crate::store::WriteCondition;
 use crate::util::lock;
 
@@ -33,7 +34,9 @@ impl Cache {
         // The store measured `kept` after the request was sent, so the entry does not expire before this.
         let may_expire_at = after(lease.requested_at, kept.map_or(memory, |kept| kept.min(memory)));
         let preconditions = TagPreconditions { began: Some(lease.requested_at), known };
-        ClaimGuard { pending: PendingClaim { claim: lease.claim, may_expire_at, preconditions }, lease }
+        // The tasks of a guest count as one caller.
+        let task = task::try_id().filter(|_| self.inner.read_memory.is_none());
+        ClaimGuard { pending: PendingClaim { claim: lease.claim, may_expire_at, preconditions, task, is_deleted: false }, lease }
     }
 
     /// Records a claim after its reader has got the result: the reader's next set answers it.
@@ -65,6 +68,10 @@ pub(in crate::cache) struct PendingClaim {
     pub(in crate::cache) may_expire_at: Instant,
     /// When it was claimed, and the tags of the stale value.
     pub(super) preconditions: TagPreconditions,
+    /// The task that has got it, if the handle's callers can be told apart.
+    task: Option<task::Id>,
+    /// Whether another task has deleted or invalidated the entry through this handle. Only a set of `task` is an answer then.
+    is_deleted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -107,7 +114,26 @@ impl PendingClaims {
     pub(in crate::cache) fn get(&self, key: &str, now: Instant) -> Option<PendingClaim> {
         let claims = lock(&self.claims);
         let claim = claims.by_key.get(key).map(|(_, claim)| claim);
-        claim.filter(|claim| now < after(claim.may_expire_at, MAX_DELAY)).cloned()
+        claim.filter(|claim| now < after(claim.may_expire_at, MAX_DELAY) && (!claim.is_deleted || claim.is_callers())).cloned()
+    }
+
+    /// Notes that the caller deletes these entries. Its next set follows the deletion, so it has to be stored.
+    pub(in crate::cache) fn note_deleted(&self, keys: &[String]) {
+        let mut claims = lock(&self.claims);
+        for key in keys {
+            if claims.by_key.get_mut(key.as_str()).is_some_and(|(_, claim)| claim.ends_with_deletion()) {
+                claims.remove(key);
+            }
+        }
+    }
+
+    /// The same for the entries that match by their keys and the tags of their stale values.
+    pub(in crate::cache) fn note_deleted_where(&self, matches: impl Fn(&str, &[Tag]) -> bool) {
+        let ClaimsByKey { by_key, by_age, .. } = &mut *lock(&self.claims);
+        let ended = by_key.extract_if(|key, (_, claim)| matches(key, &claim.preconditions.known) && claim.ends_with_deletion());
+        for (_, (number, _)) in ended {
+            by_age.remove(&number);
+        }
     }
 
     /// Forgets a claim that was answered, unless the entry has another one by now.
@@ -128,6 +154,16 @@ impl ClaimsByKey {
 }
 
 impl PendingClaim {
+    fn is_callers(&self) -> bool {
+        self.task.is_none() || self.task == task::try_id()
+    }
+
+    /// Records a deletion by the caller. The claim of another task goes on, because that task may be computing from older data.
+    fn ends_with_deletion(&mut self) -> bool {
+        self.is_deleted = true;
+        self.is_callers()
+    }
+
     /// Under which condition the answer is stored.
     pub(in crate::cache) fn write_condition(&self, now: Instant) -> WriteCondition {
         if now < self.may_expire_at { WriteCondition::Claimed(self.claim) } else { WriteCondition::ClaimedOrNothing(self.claim) }
@@ -147,6 +183,8 @@ mod tests {
             claim: Claim::random().unwrap(),
             may_expire_at: now + 2 * SECOND,
             preconditions: TagPreconditions::default(),
+            task: None,
+            is_deleted: false,
         }
     }
 

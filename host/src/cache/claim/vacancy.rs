@@ -99,7 +99,9 @@ impl Vacancy {
         self.lease.is_some()
     }
 
-    /// Stores the value for `expire` (`None`: for as long as the cache's default says), and wakes all callers that wait for it.
+    /// Stores the value for `expire`, and wakes all callers that wait for it. `None` is the cache's
+    /// [`expire`](crate::cache::CacheSettings::expire), or 24 hours if that is left out.
+    ///
     /// Returns false, and does not store the value, if the entry was deleted or set meanwhile, if one of its tags or of the stale
     /// value's was invalidated meanwhile, if the store lost the entry, or if the vacancy is not [claimed](Vacancy::is_claimed).
     /// The waiters in this process still get the value if their calls began before the vacancy did.
@@ -142,7 +144,8 @@ impl Vacancy {
         let cache = &self.cache;
         let all_tags = (!tags.is_empty()).then(|| check_tags(cache.tags.iter().chain(tags))).transpose();
         let all_tags = all_tags.inspect_err(|error| cache.count_not_stored(error))?;
-        self.fill_for(value, cache.inner.expiry.lifetime(expire), all_tags.as_deref().unwrap_or(&cache.tags)).await
+        let lifetime = cache.inner.expiry.for_computed(expire).lifetime(expire);
+        self.fill_for(value, lifetime, all_tags.as_deref().unwrap_or(&cache.tags)).await
     }
 
     /// [`Vacancy::fill`] for many vacancies, in one pipeline for each server. Returns the result of each, in their order: one value
@@ -179,11 +182,12 @@ impl Vacancy {
             let (Some(fills), Some(results)) = (rest.split_off(..count), open.split_off_mut(..count)) else { break };
             match check_tags(cache.tags.iter().chain(tags)) {
                 Ok(tags) => {
-                    let kept = cache.inner.expiry.longest(expire);
+                    let expiry = cache.inner.expiry.for_computed(expire);
+                    let kept = expiry.longest(expire);
                     let options =
                         AnswerOptions { tags: &tags, kept: kept.clone().unwrap_or_default(), ..AnswerOptions::default() };
                     // Each entry gets a lifetime of its own, so that jitter spreads the expiries.
-                    let lifetime = || cache.inner.expiry.lifetime(expire);
+                    let lifetime = || expiry.lifetime(expire);
                     let fill = async { cache.fill_vacancies(fills, results, &lifetime, options).await.and(kept) };
                     _ = cache.timed(Operation::FillMany, fill).await;
                 }
@@ -340,7 +344,7 @@ impl Vacancy {
     /// [`Error::Invalid`] for a time of under 1 ms, [`Error::Unavailable`], [`Error::Limit`] if the store is full.
     pub async fn fail(&self, why: &str, expire: Duration) -> Result<bool, Error> {
         let retry_after = Millis::new("expire", expire)?;
-        let retry_after = self.cache.inner.expiry.bound().map_or(retry_after, |(most, _)| most.min(retry_after));
+        let retry_after = self.cache.inner.expiry.bound().map_or(retry_after, |most| most.min(retry_after));
         self.share_failure(why);
         let Some(lease) = self.lease.as_ref().filter(|lease| !lease.has_ended()) else { return Ok(false) };
         let has_stale = self.stale_entry().await?.is_some();

@@ -599,7 +599,12 @@ impl<'a, 'n> Call<'a, 'n> {
             };
             match taken {
                 Ok(taken) => taken,
-                Err(error) => (Event::Unreadable { is_replaceable: cache.is_replaceable(&stored, &error), error }, Held::Nothing),
+                Err(error) => {
+                    // A get replaces nothing. Boxed, so that hits do not reserve room for this future.
+                    let is_replaceable =
+                        self.rules.wait().is_some() && Box::pin(cache.is_replaceable(key, &stored, &error)).await;
+                    (Event::Unreadable { is_replaceable, error }, Held::Nothing)
+                }
             }
         };
         let is_first = self.entries.get(position).is_some_and(|entry| !entry.progress.was_unreadable());

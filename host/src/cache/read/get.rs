@@ -81,7 +81,7 @@ impl Cache {
         self.timed(Operation::Ttl, self.read_ttl(&key)).await
     }
 
-    async fn read_ttl(&self, key: &Key<'_>) -> Result<Ttl, Error> {
+    pub(in crate::cache) async fn read_ttl(&self, key: &Key<'_>) -> Result<Ttl, Error> {
         let (ttl, tags) = self.inner.store.ttl_and_tags(&self.stored_key(key.parts()).await?).await?;
         // An entry without an envelope has no tags, even if its bytes look as if it had.
         let tags = if self.has_envelope() { tags } else { Vec::new() };

@@ -7,17 +7,49 @@ use bytes::Bytes;
 use crate::cache::Cache;
 use crate::cache::claim::ask::{ClaimReply, Claimant, Expected, Question};
 use crate::cache::claim::lease::ClaimLease;
+use crate::cache::update::counter;
 use crate::clock::{MAX_TIME, Millis};
-use crate::envelope::{Claim, EntryHeader, EntryOrigin, Envelope, StageId};
+use crate::envelope::{Claim, EntryHeader, EntryOrigin, Envelope, PayloadKind, StageId, key_id};
 use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
 use crate::store::{Replacement, SwapRequest};
 
 /// The longest lease that is taken from a damaged entry. Its header can be damaged too, and show a claim that nobody has.
 const LONGEST_DOUBTFUL_LEASE: Duration = Duration::from_mins(5);
 
+/// A longer payload is no counter, whichever stages wrote it.
+const LONGEST_COUNTER: usize = 256;
+
 impl Cache {
+    /// Whether a lookup may replace an entry that it cannot read because of this error.
+    pub(super) async fn is_replaceable(&self, key: &str, stored: &Bytes, error: &Error) -> bool {
+        self.is_at_fault(stored, error) && !self.is_counter(key, stored, error).await
+    }
+
+    /// Whether the entry is an integer that was not computed. No computation can bring it back.
+    async fn is_counter(&self, key: &str, stored: &Bytes, error: &Error) -> bool {
+        let pipeline = &self.inner.pipeline;
+        let opened = match error {
+            // A counter of `wasi:keyvalue` or of another program.
+            Error::Corrupt(Corrupt::Foreign { .. }) => return counter::read_payload(stored, StageId::NONE).is_some(),
+            Error::Corrupt(Corrupt::NotAuthentic { .. }) => None,
+            _ if key_id(stored).is_some() => pipeline.unseal(key, stored.clone()).ok(),
+            // Also for a cache that refuses plain entries.
+            _ => Envelope::open(key, stored.clone()).ok(),
+        };
+        let Some((envelope, payload)) = opened else { return false };
+        if envelope.holds != PayloadKind::Value || envelope.took > 0 || payload.len() > LONGEST_COUNTER {
+            return false;
+        }
+        if matches!(error, Error::Invalid(Invalid::Type { .. }) | Error::Corrupt(Corrupt::OtherType { .. })) {
+            let value = pipeline.decode(key, stored.clone()).await;
+            // A stage that fails now leaves the question open, so the entry stays.
+            return value.ok().is_none_or(|value| counter::read(&value, envelope.serializer == StageId::NONE).is_some());
+        }
+        !envelope.compressed && counter::read_payload(&payload, envelope.serializer).is_some()
+    }
+
     /// Whether the entry is at fault for this error. It stays if other readers, or this one a moment later, may read it.
-    pub(super) fn is_replaceable(&self, stored: &[u8], error: &Error) -> bool {
+    fn is_at_fault(&self, stored: &[u8], error: &Error) -> bool {
         match error {
             // A newer release wrote it, or it is the entry of another key, or other processes may have its encryption key.
             Error::Corrupt(

@@ -202,7 +202,7 @@ async fn batch_values_that_cannot_be_stored_reach_the_waiters_in_the_process() {
 #[tokio::test(start_paused = true)]
 async fn batch_replaces_unreadable_entries() {
     let (cache, source) = (cache(), Source::default());
-    cache.set("a", &1, None).await.unwrap();
+    cache.set("a", &true, None).await.unwrap();
     let damaged = Entry { key: cache.entry_key("b").await.unwrap(), bytes: "no envelope".into() };
     cache.inner.store.set(std::slice::from_ref(&damaged), None).await.unwrap();
     for _ in 0..2 {

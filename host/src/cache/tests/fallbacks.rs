@@ -196,12 +196,12 @@ async fn guest_replaces_only_the_value_that_it_has_rejected() {
     let caches = caches();
     let cache = caches.cache("pages").open().unwrap();
     let strict = caches.with_defaults(CacheSettings::default().replace_unreadable(false)).unwrap().cache("pages").open().unwrap();
-    let rejection = [crc32fast::hash(&[1])];
+    let rejection = [crc32fast::hash(&[0xf5])];
     let lookup =
         async |cache: &Cache| cache.guest_lookup_many(&["a".into()], SECOND, &rejection).await.map(|mut found| found.remove(0));
-    cache.set("a", &2, None).await.unwrap();
+    cache.set("a", &false, None).await.unwrap();
     assert!(matches!(lookup(&cache).await, Ok(Found::Hit(_))));
-    cache.set("a", &1, None).await.unwrap();
+    cache.set("a", &true, None).await.unwrap();
     assert!(matches!(lookup(&strict).await, Err(Error::Corrupt(Corrupt::OtherType { .. }))));
     assert!(matches!(lookup(&cache).await, Ok(Found::Vacant(vacancy)) if vacancy.is_claimed()));
 }

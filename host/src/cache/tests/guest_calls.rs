@@ -65,11 +65,11 @@ async fn joined_gets_make_and_read_copies() {
 
 #[tokio::test(start_paused = true)]
 async fn guest_set_says_which_refreshes_were_discarded() {
-    let cache = caches().cache("pages").herd(HERD).open().unwrap();
+    let (_, [cache, other]) = two(&CacheSettings::default().herd(HERD));
     cache.set_many([("a", 1), ("b", 1), ("c", 1)], Some(SECOND)).await.unwrap();
     sleep(2 * SECOND).await;
     assert_eq!(get(&cache, "abc", false).await, "mmm");
-    cache.delete_many(&["b".into(), "c".into()], None).await.unwrap();
+    other.delete_many(&["b".into(), "c".into()], None).await.unwrap();
     let set = async |keys: &str| {
         let entries: Vec<_> = keys.chars().map(|key| (key.to_string(), vec![2].into())).collect();
         contract::set(&cache, entries, None, WriteOptions::default()).await.unwrap().into_vec()

@@ -104,16 +104,38 @@ async fn late_set_does_not_replace_the_claim_of_another_caller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn first_set_after_a_claim_answers_it_even_after_a_delete() {
+async fn set_after_a_get_and_an_own_deletion_is_stored() {
+    for way in 0..5 {
+        let cache = herd(&caches()).with_tags(["t"]).unwrap();
+        cache.set("a", &1, None).await.unwrap();
+        pass(10 * SECOND).await;
+        assert_eq!(cache.get::<u8>("a").await.unwrap(), None);
+        let deleted = match way {
+            0 => cache.delete("a").await.map(u64::from),
+            1 => cache.delete_many(&["a".into(), "b".into()], None).await,
+            2 => cache.delete_pattern("a*").await,
+            3 => cache.clear().await,
+            _ => cache.invalidate_tag("t").await.map(u64::from),
+        };
+        cache.set("a", &2, None).await.unwrap();
+        assert_eq!((deleted, cache.get::<u8>("a").await), (Ok(1), Ok(Some(2))), "way {way}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletion_by_another_task_of_the_handle_still_voids_the_answer() {
     let cache = herd(&caches());
     cache.set("a", &1, None).await.unwrap();
     pass(10 * SECOND).await;
-    assert_eq!(cache.get::<u8>("a").await.unwrap(), None);
-    assert!(cache.delete("a").await.unwrap());
-    cache.set("a", &2, None).await.unwrap();
-    assert!(!cache.exists("a").await.unwrap(), "the claim that it answers was deleted");
-    cache.set("a", &3, None).await.unwrap();
-    assert_eq!(cache.get::<u8>("a").await.unwrap(), Some(3));
+    let (reader, writer) = (cache.clone(), cache.clone());
+    let write = async move { (writer.delete("a").await, writer.set("a", &3, None).await) };
+    let refresh = async move {
+        assert_eq!(reader.get::<u8>("a").await, Ok(None));
+        assert_eq!(tokio::spawn(write).await.unwrap(), (Ok(true), Ok(())));
+        reader.set("a", &2, None).await.unwrap();
+    };
+    tokio::spawn(refresh).await.unwrap();
+    assert_eq!(cache.get::<u8>("a").await, Ok(Some(3)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,8 @@ use crate::telemetry::test_recorder::TestRecorder;
 /// The cache in a process of its own.
 fn open(store: &Arc<UnreliableStore>) -> Cache {
     let herd = Herd { herd_timeout: 12 * SECOND, extend_timeout: 10 * SECOND };
-    Caches::new(store.clone()).cache("pages").herd(herd).open().unwrap()
+    // With this serializer, every increment is a read and a swap.
+    Caches::new(store.clone()).cache("pages").herd(herd).serializer("postcard").open().unwrap()
 }
 
 async fn is_claimed(store: &UnreliableStore) -> bool {
@@ -159,7 +160,7 @@ async fn follower_of_an_increment_gives_up_if_its_leader_stands_still() {
 async fn followers_of_an_increment_each_have_their_own_timeout() {
     let store = Arc::new(UnreliableStore::default());
     let caches = Caches::new(store.clone());
-    let settings = CacheSettings::default().herd(Herd { herd_timeout: 12 * SECOND, extend_timeout: 10 * SECOND });
+    let settings = CacheSettings::default().serializer("postcard");
     let open = |limit: u32| caches.cache("pages").settings(settings.clone().update_timeout(limit * SECOND)).open().unwrap();
     let [hasty, patient] = [1, 60].map(open);
     store.fail(Op::Swap, Fault::Late(30 * SECOND), 1);

@@ -42,7 +42,7 @@ async fn single_flight_computes_once_for_all_waiters() {
     for cache in &caches {
         assert!(cache.inner.ongoing.in_process.is_empty());
         assert_eq!(cache.get::<u8>("a").await.unwrap(), Some(7));
-        assert_eq!(cache.ttl("a").await.unwrap(), Ttl::Persistent);
+        assert_eq!(cache.ttl("a").await.unwrap(), Ttl::Remaining(24 * HOUR));
     }
 }
 

@@ -78,9 +78,9 @@ async fn jitter_shortens_no_marker_counter_or_session() {
 #[tokio::test(start_paused = true)]
 async fn touched_refresh_does_not_hold_up_a_reader_of_another_type() {
     let cache = caches().cache("sales").herd(Herd { herd_timeout: 9 * SECOND, extend_timeout: SECOND }).open().unwrap();
-    cache.set("k", &1, Some(SECOND)).await.unwrap();
+    cache.set("k", &true, Some(SECOND)).await.unwrap();
     advance(2 * SECOND).await;
-    assert_eq!((cache.get::<u8>("k").await, cache.touch("k", Some(999 * SECOND)).await), (Ok(None), Ok(true)));
+    assert_eq!((cache.get::<bool>("k").await, cache.touch("k", Some(999 * SECOND)).await), (Ok(None), Ok(true)));
     assert!(matches!(cache.lookup::<String>("k", Duration::ZERO).await, Ok(Found::Vacant(_))));
 }
 
@@ -285,26 +285,39 @@ async fn rate_limiter_checks_its_rate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rate_limiter_warns_once_that_a_pinned_expiry_weakens_it() {
-    check_weakened_rate(CacheSettings::default().expire(5 * SECOND).pin([Pinned::Expire]), "the pinned `expire` weakens").await;
+async fn rate_limiter_outlasts_the_expiry_of_its_cache() {
+    for bound in [CacheSettings::default().expire(SECOND).pin([Pinned::Expire]), CacheSettings::default().max_expire(SECOND)] {
+        let limiter = caches().with_settings("logins", bound).unwrap().rate_limiter("logins", Rate::per_minute(1)).unwrap();
+        assert!(limiter.take("k", 1).await.unwrap().allowed);
+        advance(6 * SECOND).await;
+        assert_eq!(limiter.take("k", 1).await.unwrap().retry_after, 54 * SECOND);
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn rate_limiter_warns_once_that_max_expire_weakens_it() {
-    check_weakened_rate(CacheSettings::default().max_expire(5 * SECOND), "`max_expire` weakens").await;
+async fn lookup_never_replaces_a_counter() {
+    let caches = caches();
+    let open = |serializer| caches.cache("sales").serializer(serializer).open().unwrap();
+    let bare = caches.cache("sales").serializer("none").compressor("none").envelope(EnvelopeChoice::None).open().unwrap();
+    let pairs = [("cbor", "cbor"), ("postcard", "postcard"), ("none", "none"), ("cbor", "json"), ("json", "cbor")];
+    for (writer, reader) in pairs.map(|(writer, reader)| (open(writer), open(reader))).into_iter().chain([(bare, open("cbor"))]) {
+        writer.increment("k", 300, None).await.unwrap();
+        assert!(reader.lookup::<bool>("k", Duration::ZERO).await.is_err(), "{writer:?}");
+        assert!(!vacancy_of(&reader, "k", Duration::MAX).await.is_claimed(), "{writer:?}");
+        assert_eq!((writer.increment("k", 1, None).await, writer.delete("k").await), (Ok(301), Ok(true)));
+    }
 }
 
-async fn check_weakened_rate(bound: CacheSettings, warning: &str) {
-    let (log, settings) = (crate::telemetry::test_log::TestLog::install(), bound.rate(Rate::per_minute(2)));
-    let caches = caches().with_settings("logins", settings).unwrap();
-    let take = async |rate, cost| caches.rate_limiter("logins", rate).unwrap().take("k", cost).await.unwrap().allowed;
-    assert!(take(None, 2).await && take(Some(Rate::per_second(1)), 1).await && log.take("weakens").is_empty());
-    for _ in 0..3 {
-        assert!(take(Some(Rate::per_minute(1)), 1).await && !take(Some(Rate::per_minute(1)), 1).await);
-        advance(6 * SECOND).await;
+#[tokio::test(start_paused = true)]
+async fn lookup_replaces_a_computed_number_until_it_is_changed() {
+    let cache = cache();
+    for key in ["computed", "incremented", "updated"] {
+        assert_eq!(cache.get_or_insert_with(key, || async { 299 }).await, Ok(299));
     }
-    assert!(!take(None, 1).await, "the platform's own rate is not weakened");
-    assert_eq!(log.take(warning).len(), 1);
+    assert_eq!((cache.increment("incremented", 1, None).await, cache.update("updated", add_one).await), (Ok(300), Ok(300)));
+    for (key, left) in [("computed", 0), ("incremented", 300), ("updated", 300)] {
+        assert_eq!((cache.get_or_insert_with(key, || async { 0_u8 }).await, cache.get(key).await), (Ok(0), Ok(Some(left))));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -105,7 +105,7 @@ impl Cache {
             let key = self.stored_key(key.parts()).await?;
             let (_invalidation, answer_claim) = (self.invalidate_local(std::slice::from_ref(&key)), self.claim_answer(&key));
             let increment = Increment { cache: self.clone(), key: key.as_str().into(), by, expire };
-            let is_plain = lifetime.due.is_none() && self.tags.is_empty() && by.unsigned_abs() < EXACT;
+            let is_plain = self.tags.is_empty() && by.unsigned_abs() < EXACT;
             let envelope = self.inner.pipeline.plain_envelope(self.inner.store.now()).filter(|_| is_plain);
             let sum = if let Some(envelope) = envelope
                 && let Some(sum) = increment.by_script(envelope, lifetime.kept).await?
@@ -160,6 +160,7 @@ impl Increment {
         };
         revision.is_prepaid = is_prepaid;
         loop {
+            revision.forget_expired();
             let base = Base { count: revision.count().unwrap_or(0), covers_calls_until: revision.covers_calls_until() };
             let write = move |Self { by, expire, .. }| async move { (revision.add(by, expire).await, revision) };
             let attempt;

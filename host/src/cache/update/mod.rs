@@ -16,7 +16,7 @@ use super::{Cache, Key};
 use crate::error::Error;
 use crate::lock::LockHolder;
 
-mod counter;
+pub(super) mod counter;
 pub(super) mod increment;
 pub(super) mod revision;
 mod touch;
@@ -73,7 +73,8 @@ impl Cache {
     }
 
     /// Adds to a counter, and returns the sum. A counter is an entry whose value is an integer. A missing one begins at 0, and only then
-    /// gets `expire`; `None`: the cache's default. In a cache without a serializer, a counter is a decimal number in ASCII.
+    /// gets `expire`; `None`: the cache's default. It has no stale period. In a cache without a serializer, a counter is a decimal number in
+    /// ASCII.
     ///
     /// # Errors
     /// [`NotANumber`](crate::error::Invalid::NotANumber) if the value or the sum is no `i64`, and those of [`Cache::update`].
@@ -85,6 +86,8 @@ impl Cache {
     /// Restarts the expiry of an entry with `expire`; `None`: the cache's default. A stale value becomes fresh. Nothing else changes, so the
     /// tags of this handle do not apply. Returns false if there is no entry.
     ///
+    /// If neither the call nor the cache has an expiry, the entry keeps its own.
+    ///
     /// # Errors
     /// Those of [`Cache::update`].
     #[doc(alias("TTL", "EXPIRE"))]
@@ -92,7 +95,8 @@ impl Cache {
         self.restart_expiry(&key.into(), expire).await
     }
 
-    /// Stores a value as [`Cache::set`] does, unless the entry exists. Returns whether it did. Jitter does not shorten its expiry.
+    /// Stores a value as [`Cache::set`] does, unless the entry exists. Returns whether it did. The entry has no jitter and no stale
+    /// period.
     ///
     /// # Errors
     /// Those of [`Cache::update`].
@@ -112,10 +116,13 @@ impl Cache {
             let deadline = self.update_deadline();
             self.inner.expiry.exact_lifetime(expire)?;
             let mut revision = Revision::read_at_once(self, &self.stored_key(key.parts()).await?, deadline).await?.1;
-            while !revision.has_value() && revision.attempt(CborChange::Set(value.clone()), expire, &self.tags).await?.is_none() {
+            loop {
+                revision.forget_expired();
+                if revision.has_value() || revision.attempt(CborChange::Set(value.clone()), expire, &self.tags).await?.is_some() {
+                    return Ok(!revision.has_value());
+                }
                 revision.read_again().await?;
             }
-            Ok(!revision.has_value())
         };
         self.timed(Operation::SetIfAbsent, set.boxed()).await
     }

@@ -112,6 +112,20 @@ impl Revision {
         self.seen.has_value
     }
 
+    /// Has a stale value count as missing, unless it was computed. A counter or a marker that began with a `set` then ends on time too.
+    pub(super) fn forget_expired(&mut self) {
+        let now = self.cache.inner.store.now();
+        let is_stale = |header: EntryHeader| header.is_leased() || header.expires.is_some_and(|expires| expires <= now);
+        if self.header().is_some_and(|header| header.took == 0 && is_stale(header)) {
+            (self.seen.has_value, self.seen.count) = (false, Some(0));
+        }
+    }
+
+    /// The header of the value that was read.
+    fn header(&self) -> Option<EntryHeader> {
+        EntryHeader::read(self.seen.stored.as_deref().filter(|_| self.seen.has_value && self.cache.has_envelope())?)
+    }
+
     /// The value as a counter.
     pub(super) fn count(&self) -> Option<i64> {
         self.seen.count
@@ -210,12 +224,14 @@ impl Revision {
         tags: &[String],
     ) -> Result<Option<Committed>, Error> {
         let Self { cache, key, seen, .. } = self;
-        let lifetime = cache.inner.expiry.exact_lifetime(expire)?;
+        // An update gives no entry a stale period, because it cannot know that anybody computes the value.
+        let (expiry, has_stale_period) = (cache.inner.expiry, self.header().is_some_and(|header| header.expires.is_some()));
+        let lifetime = if has_stale_period { expiry.full_lifetime(expire) } else { expiry.exact_lifetime(expire) }?;
         let (value, restarts, done) = match change {
             CborChange::Delete if seen.stored.is_some() => {
                 return Ok(cache.swap(key, seen.stored.as_ref(), Replacement::Nothing).await?.then_some(Committed::Done));
             }
-            CborChange::Touch if seen.has_value => (None, true, Committed::Done),
+            CborChange::Touch if seen.has_value && lifetime.kept.is_some() => (None, true, Committed::Done),
             CborChange::Keep | CborChange::Delete | CborChange::Touch => return Ok(Some(Committed::Done)),
             CborChange::Set(value) => (Some(value), expire.is_some(), Committed::Done),
             CborChange::Increment(by) => {
@@ -276,7 +292,11 @@ impl Revision {
             let Some(tags) = Box::pin(self.lasting_tags(names, known, kept)).await? else { return Ok(None) };
             (tags.to_vec(), kept.filter(|_| lifetime.is_none()))
         };
-        let timestamps = timestamps(stored, lifetime, self.cache.inner.store.now());
+        let mut timestamps = timestamps(stored, lifetime, self.cache.inner.store.now());
+        // The new value was not computed. Only an entry with a stale period stays one that lookups refresh.
+        if value.is_some() && timestamps.expires.is_none() {
+            timestamps.took = 0;
+        }
         let bytes = match value {
             Some(value) => pipeline.wrap(&self.key, value, timestamps, &tags)?,
             None => pipeline.wrap_again(&self.key, self.seen.stored.clone().unwrap_or_default(), timestamps, &tags)?,

@@ -13,13 +13,15 @@ use crate::cache::{Cache, Key};
 use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
-use crate::store::{Reply, TouchOutcome, TouchRequest};
+use crate::store::{Reply, TouchOutcome, TouchRequest, Ttl};
 
 impl Cache {
     /// See [`Cache::touch`].
     pub(in crate::cache) fn restart_expiry<'a>(&'a self, key: &'a Key<'_>, expire: Option<Duration>) -> Reply<'a, bool> {
         let touch = async move {
-            let (deadline, EntryLifetime { due, kept }) = (self.update_deadline(), self.inner.expiry.exact_lifetime(expire)?);
+            let (deadline, EntryLifetime { due, kept }) = (self.update_deadline(), self.inner.expiry.full_lifetime(expire)?);
+            // There is no time to restart with, and the entry must not lose its own.
+            let Some(kept) = kept else { return Ok(self.read_ttl(key).await.map_err(Error::not_written)? != Ttl::Absent) };
             let key = self.stored_key(key.parts()).await?;
             let _invalidation = self.invalidate_local(std::slice::from_ref(&key));
             let (mut request, mut are_valid) = (TouchRequest { due, kept, tags: self.has_envelope().then(Vec::new) }, true);
@@ -48,13 +50,13 @@ impl Cache {
     }
 
     /// Has the store keep the tags for as long as their entry. Returns false if one of them was invalidated.
-    async fn prolong_tags(&self, tags: &[Tag], kept: Option<Millis>) -> Result<bool, Error> {
+    async fn prolong_tags(&self, tags: &[Tag], kept: Millis) -> Result<bool, Error> {
         // An invalidated tag would get a new generation, which a full server refuses.
         if self.any_invalidated(tags).await? {
             return Ok(false);
         }
         let names: Vec<_> = tags.iter().map(|tag| tag.name.clone()).collect();
-        Ok(self.tag_snapshot(&names, kept).await?.satisfies(&TagPreconditions { began: None, known: tags.to_vec() }))
+        Ok(self.tag_snapshot(&names, Some(kept)).await?.satisfies(&TagPreconditions { began: None, known: tags.to_vec() }))
     }
 
     /// For an entry that needs another envelope.

@@ -22,6 +22,7 @@ impl Cache {
     pub(in crate::cache) async fn delete_in(&self, store: &MeteredStore, key: Key<'_>) -> Result<bool, Error> {
         let delete = async {
             let key = [self.stored_key(key.parts()).await?];
+            self.inner.pending_claims.note_deleted(&key);
             let _invalidation = self.invalidate_local(&key);
             store.delete(&key).await
         };
@@ -40,6 +41,7 @@ impl Cache {
             if keys.is_empty() {
                 return Ok(0);
             }
+            self.inner.pending_claims.note_deleted(&keys);
             let _invalidation = self.invalidate_local(&keys);
             self.inner.store.delete(&keys).await
         };
@@ -91,6 +93,9 @@ impl Cache {
     /// Deletes the entries that match by their keys without the cache's prefix.
     async fn delete_matching(&self, hint: &Glob, matches: &(dyn Fn(&str) -> bool + Send + Sync)) -> Result<u64, Error> {
         self.wait_for_fills().await;
+        self.inner
+            .pending_claims
+            .note_deleted_where(|key, _| key.strip_prefix(&self.inner.pipeline.key_prefix).is_some_and(matches));
         let _invalidation = self.invalidate_all_local();
         self.inner.store.delete_matching(&self.inner.pipeline.key_prefix, hint, matches).await
     }

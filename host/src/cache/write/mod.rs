@@ -28,8 +28,9 @@ impl Cache {
     ///
     /// With herd protection, the first set after a [`Cache::get`] that was to compute the value answers that request, however
     /// late. It does not replace a value that another client has set since, and is discarded if a tag of the stale value was
-    /// invalidated since. An entry that was deleted meanwhile, even by this handle, stays deleted, unless the answer comes after
-    /// the times of [`Herd`](super::Herd). Sets by clones of the handle count as well, in whichever task: see [`Cache::get`].
+    /// invalidated since. An entry that was deleted meanwhile stays deleted, unless the answer comes after the times of
+    /// [`Herd`](super::Herd). Sets by clones of the handle count as well, in whichever task: see [`Cache::get`]. A set that follows
+    /// its task's own deletion or invalidation through this handle is stored.
     ///
     /// # Errors
     /// [`Invalid::Type`](crate::error::Invalid::Type) if the value cannot be CBOR, [`Error::Invalid`] for an invalid key or expiry,

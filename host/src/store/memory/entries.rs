@@ -90,8 +90,12 @@ impl Entries {
 
     /// See [`crate::store::EntryStore::touch`].
     pub(super) fn touch(&mut self, key: &str, request: &TouchRequest, now: Instant) -> TouchOutcome {
-        let expires = request.due.map(|due| self.millis(now).saturating_add(due.millis()));
+        let time = self.millis(now);
         let Some(slot) = self.kept.get_mut(key, now) else { return TouchOutcome::Absent };
+        let (expires, kept) = match (request.due, EntryHeader::read(&slot.value).and_then(|head| head.expires)) {
+            (Some(due), Some(_)) => (Some(time.saturating_add(due.millis())), request.kept),
+            (due, _) => (None, due.unwrap_or(request.kept)),
+        };
         if let Some(known) = &request.tags {
             match (EntryHeader::read(&slot.value), tags(&slot.value)) {
                 _ if has_no_value(&slot.value) => return TouchOutcome::Absent,
@@ -100,11 +104,11 @@ impl Entries {
                     let claim = head.claim.and_then(|claim| claim.marked(Touched));
                     slot.value = moved(&slot.value, EntryHeader { expires, claim, ..head });
                 }
-                _ if expires.is_none() && EntryOrigin::at(&slot.value).is_some_and(|origin| origin.version == 1) => {}
+                _ if EntryOrigin::at(&slot.value).is_some_and(|origin| origin.version == 1) => {}
                 _ => return TouchOutcome::Declined,
             }
         }
-        slot.ends = request.kept.map(|kept| after(now, kept.duration()));
+        slot.ends = Some(after(now, kept.duration()));
         TouchOutcome::Done
     }
 
@@ -117,7 +121,7 @@ impl Entries {
         if request.cost > 0 && backlog <= request.tolerance {
             let sum = backlog + request.cost;
             let kept = Duration::from_micros(u64::try_from(sum.div_ceil(ticks)).ok()?);
-            let expires = after(now, request.max_kept.map_or(kept, |max| kept.min(max.duration())));
+            let expires = after(now, kept);
             self.kept.insert(key, Bytes::copy_from_slice(&(time + sum).to_le_bytes()), Some(expires), now);
         }
         Some(backlog)

@@ -121,9 +121,9 @@ pub(crate) fn joined() {
 
 pub(crate) fn lookups() {
     let cache = Cache::open("lookups", &defaults()).unwrap();
-    set(&cache, "unreadable", &[1], None);
+    set(&cache, "unreadable", &[0xf5], None);
     // The number is the CRC-32 of that value.
-    let found = lookup(&cache, &["unreadable", "deleted", "failed", "failed"], &[], &[2_768_625_435]).unwrap();
+    let found = lookup(&cache, &["unreadable", "deleted", "failed", "failed"], &[], &[534_112_542]).unwrap();
     let [Outcome::Vacant(unreadable), Outcome::Vacant(deleted), Outcome::Vacant(failed), Outcome::Busy] = &found[..] else {
         panic!("{found:?}")
     };

@@ -20,12 +20,36 @@ enum Stored {
         /// The client that recomputes the value.
         claim: Option<Claim>,
         endless: bool,
+        origin: Origin,
         tags: Tagged,
     },
     /// A client computes the first value.
     Vacant(Claim),
     /// The computation failed, for this reason.
     Failure(u64, Tagged),
+}
+
+/// How a value has come about.
+#[derive(Debug, Clone, Copy, Default)]
+struct Origin {
+    has_stale_period: bool,
+    is_computed: bool,
+}
+
+impl Origin {
+    fn new(who: ClientId, life: Lifetime, is_computed: bool) -> Self {
+        Self { has_stale_period: who != PLAIN && life != Lifetime::Endless, is_computed }
+    }
+
+    /// After an update or a touch that gives a new expiry.
+    fn restarted(self, who: ClientId) -> Self {
+        Self { has_stale_period: self.has_stale_period && who != PLAIN, ..self }
+    }
+
+    /// Whether the entry has expired when the next operation begins.
+    fn is_gone(self, life: Lifetime) -> bool {
+        life == Lifetime::Moment && !self.has_stale_period
+    }
 }
 
 /// A computation that a client has claimed.
@@ -80,21 +104,24 @@ impl Model {
                 Some(Stored::Value { endless: false, .. }) if self.is_valid(*key) => Outcome::Remaining,
                 _ => Outcome::Absent,
             },
-            Operation::Delete(_, key) => Outcome::Is(self.delete(|it| it == key) == 1),
-            Operation::DeleteMany(_, names, content) => {
-                Outcome::Count(self.delete(|it| names.contains(&it.name) && it.content == *content))
+            Operation::Delete(who, key) => Outcome::Is(self.delete(*who, |it| it == key) == 1),
+            Operation::DeleteMany(who, names, content) => {
+                Outcome::Count(self.delete(*who, |it| names.contains(&it.name) && it.content == *content))
             }
-            Operation::DeletePattern(_, pattern) => {
+            Operation::DeletePattern(who, pattern) => {
                 let (_, matches) = PATTERNS.iter().find(|(known, _)| known == pattern).unwrap();
-                Outcome::Count(self.delete(|it| matches(it.name)))
+                Outcome::Count(self.delete(*who, |it| matches(it.name)))
             }
             Operation::Rewrite(_) => Outcome::Nothing,
-            Operation::Clear(_) => {
+            Operation::Clear(who) => {
                 self.taken.clear();
                 self.tags.clear(self.now);
-                Outcome::Count(self.delete(|_| true))
+                Outcome::Count(self.delete(*who, |_| true))
             }
-            Operation::Invalidate(_, tag) => Outcome::Is(self.tags.invalidate(tag, self.now)),
+            Operation::Invalidate(who, tag) => {
+                self.promises.retain(|(of, _), pending| of != who || !pending.old.contains(tag));
+                Outcome::Is(self.tags.invalidate(tag, self.now))
+            }
             Operation::Update(who, key, update, life, tags) => self.update(*who, *key, *update, value, *life, tags),
             Operation::Limit(_, name, action) => self.limit(name, *action),
             Operation::Lookup(who, key, tags) => self.lookup(*who, *key, tags),
@@ -102,8 +129,10 @@ impl Model {
                 None => Outcome::Nothing,
                 Some(mut pending) => {
                     pending.tags.extend(tags.iter().filter(|tag| !pending.tags.contains(tag)).copied().collect::<Vec<_>>());
-                    let tagged = self.tags.assign(&pending.tags, is_gone(*who, *life));
-                    Outcome::Is(self.answer(*who, *key, &pending, value, *life, tagged))
+                    // A computed value always expires.
+                    let life = if *life == Lifetime::Endless { Lifetime::Long } else { *life };
+                    let tagged = self.tags.assign(&pending.tags, Origin::new(*who, life, true).is_gone(life));
+                    Outcome::Is(self.answer(*who, *key, &pending, value, life, tagged))
                 }
             },
             Operation::Fail(who, key) => match self.vacancy(*who, *key) {
@@ -128,13 +157,14 @@ impl Model {
     }
 
     fn update(&mut self, who: ClientId, key: Key, update: Update, new: u64, life: Lifetime, tags: &[Tag]) -> Outcome {
-        let old = self.stored(key).filter(|_| self.is_valid(key)).map(|(value, _)| value);
+        let has_ended = matches!(update, Update::Increment | Update::SetIfAbsent) && self.is_stale_and_not_computed(key);
+        let old = self.stored(key).filter(|_| self.is_valid(key) && !has_ended).map(|(value, _)| value);
         let sum = old.unwrap_or(0) + u64::from(STEP);
         let (writes, outcome) = match update {
             Update::Set | Update::Keep => (update == Update::Set, Outcome::Values(vec![old])),
             Update::Delete => (self.entries.contains_key(&key), Outcome::Values(vec![old])),
             Update::Increment => (true, Outcome::Count(sum)),
-            Update::Touch => (old.is_some(), Outcome::Is(old.is_some())),
+            Update::Touch => (old.is_some() && life != Lifetime::Endless, Outcome::Is(old.is_some())),
             Update::SetIfAbsent => (old.is_none(), Outcome::Is(old.is_none())),
         };
         if !writes {
@@ -145,8 +175,8 @@ impl Model {
         self.promises.retain(|of, pending| *of != (who, key) || Some(pending.claim) == valid);
         let new = if update == Update::Increment { sum } else { new };
         match (update, self.entries.get_mut(&key).filter(|_| old.is_some())) {
-            (Update::Touch, Some(Stored::Value { due, endless, claim, .. })) if !is_gone(who, life) => {
-                (*due, *endless) = (life == Lifetime::Moment, life == Lifetime::Endless);
+            (Update::Touch, Some(Stored::Value { due, endless, claim, origin, .. })) if !origin.restarted(who).is_gone(life) => {
+                (*due, *endless, *origin) = (life == Lifetime::Moment, false, origin.restarted(who));
                 *claim = claim.filter(|claim| !self.voided.contains(claim));
                 self.touched.extend(*claim);
             }
@@ -161,14 +191,21 @@ impl Model {
                 }
             }
             (_, stored) => {
+                let origin =
+                    if let Some(Stored::Value { origin, .. }) = stored { origin.restarted(who) } else { Origin::default() };
                 let tagged = match stored {
                     Some(Stored::Value { tags: had, .. }) if tags.is_empty() => had.clone(),
-                    _ => self.tags.assign(tags, is_gone(who, life)),
+                    _ => self.tags.assign(tags, origin.is_gone(life)),
                 };
-                self.store(who, key, new, life, tagged);
+                self.store(origin, key, new, life, tagged);
             }
         }
         outcome
+    }
+
+    fn is_stale_and_not_computed(&self, key: Key) -> bool {
+        let Some(Stored::Value { due, claim, origin, .. }) = self.entries.get(&key) else { return false };
+        !origin.is_computed && (*due || claim.is_some_and(|claim| !self.touched.contains(&claim)))
     }
 
     fn limit(&mut self, name: &'static str, action: LimitAction) -> Outcome {
@@ -187,10 +224,11 @@ impl Model {
         if keys.is_empty() {
             return Outcome::Nothing;
         }
-        let tagged = self.tags.assign(tags, is_gone(who, life));
+        let origin = Origin::new(who, life, false);
+        let tagged = self.tags.assign(tags, origin.is_gone(life));
         for key in keys.iter().collect::<HashSet<_>>() {
             match self.promises.remove(&(who, *key)) {
-                None => self.store(who, *key, value, life, tagged.clone()),
+                None => self.store(origin, *key, value, life, tagged.clone()),
                 Some(pending) => {
                     self.answer(who, *key, &PendingClaim { tags: tags.to_vec(), ..pending }, value, life, tagged.clone());
                 }
@@ -210,17 +248,17 @@ impl Model {
         }
         let stands = self.claim(key) == Some(pending.claim);
         if stands {
-            self.store(who, key, value, life, tagged);
+            self.store(Origin::new(who, life, true), key, value, life, tagged);
         }
         stands
     }
 
-    fn store(&mut self, who: ClientId, key: Key, value: u64, life: Lifetime, tags: Tagged) {
-        if is_gone(who, life) {
+    fn store(&mut self, origin: Origin, key: Key, value: u64, life: Lifetime, tags: Tagged) {
+        if origin.is_gone(life) {
             self.entries.remove(&key);
         } else {
             let (due, endless) = (life == Lifetime::Moment, life == Lifetime::Endless);
-            self.entries.insert(key, Stored::Value { value, due, claim: None, endless, tags });
+            self.entries.insert(key, Stored::Value { value, due, claim: None, endless, origin, tags });
         }
     }
 
@@ -324,7 +362,9 @@ impl Model {
     }
 
     /// Returns how many entries had a value. An invalidated value counts until a reader deletes it.
-    fn delete(&mut self, chosen: impl Fn(&Key) -> bool) -> u64 {
+    fn delete(&mut self, who: ClientId, chosen: impl Fn(&Key) -> bool) -> u64 {
+        // After a client's own deletion, its next set takes effect.
+        self.promises.retain(|(of, key), _| *of != who || !chosen(key));
         let mut count = 0;
         self.entries.retain(|key, kept| {
             let goes = chosen(key);
@@ -333,11 +373,6 @@ impl Model {
         });
         count
     }
-}
-
-/// Whether an entry has expired when the next operation begins. With herd protection, it stays longer.
-fn is_gone(who: ClientId, life: Lifetime) -> bool {
-    life == Lifetime::Moment && who == PLAIN
 }
 
 fn names(tagged: &Tagged) -> Vec<Tag> {

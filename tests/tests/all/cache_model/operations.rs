@@ -35,7 +35,7 @@ const TAGS: [Tag; 2] = ["x", "y"];
 /// How long a value lives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lifetime {
-    /// It never expires.
+    /// The call gives no expiry.
     Endless,
     /// It outlives the test.
     Long,

@@ -27,13 +27,16 @@ enum Step {
     Fill,
     GiveUp,
     Fail,
-    Take(u64),
+    Take,
 }
 
 #[derive(Default)]
 struct Model {
     /// The value, and when it becomes stale.
     value: Option<(u64, Instant)>,
+    /// How long the value is kept after that.
+    stale_period: Duration,
+    is_computed: bool,
     computation: Option<Computation>,
     /// Until when nobody computes after a failure.
     pause: Option<Instant>,
@@ -51,7 +54,7 @@ fn step() -> impl Strategy<Value = Step> {
         8 => Just(Step::Lookup),
         6 => prop::sample::select(&[Set, Set, Set, Increment, Increment, Increment, Touch, SetIfAbsent, Delete]).prop_map(Step::Update),
         5 => prop::sample::select(&[Step::Set, Step::Fill, Step::Fill, Step::GiveUp, Step::Fail]),
-        1 => prop::sample::select(&[2, 3_600]).prop_map(Step::Take),
+        1 => Just(Step::Take),
     ]
 }
 
@@ -86,15 +89,20 @@ async fn run(steps: Vec<Step>) {
 impl Model {
     async fn perform(&mut self, caches: &Caches, step: Step, new: u64) {
         let (cache, now) = (caches.cache("pages").open().unwrap(), Instant::now());
-        if self.value.take_if(|(_, due)| *due + HERD.herd_timeout <= now).is_some() || self.pause <= Some(now) {
+        if self.value.take_if(|(_, due)| *due + self.stale_period <= now).is_some() || self.pause <= Some(now) {
             self.pause = None;
         }
         let old = self.value.map(|(value, _)| value);
-        let fresh = |value| Self { value: Some((value, now + EXPIRE)), ..Self::default() };
+        let fresh = |value, stale_period| Self { value: Some((value, now + EXPIRE)), stale_period, ..Self::default() };
         match step {
             Step::Pass(seconds) => sleep(Duration::from_secs(seconds)).await,
-            Step::Set => *self = cache.set("k", &new, None).await.map(|()| fresh(new)).unwrap(),
+            Step::Set => *self = cache.set("k", &new, None).await.map(|()| fresh(new, HERD.herd_timeout)).unwrap(),
             Step::Update(update) => {
+                // A pause after a failure puts the end of the value off.
+                let is_stale = self.value.is_some_and(|(_, due)| due <= now) && self.pause.is_none();
+                let has_ended = is_stale && !self.is_computed && matches!(update, Update::Increment | Update::SetIfAbsent);
+                self.value.take_if(|_| has_ended);
+                let old = old.filter(|_| !has_ended);
                 let new = if update == Update::Increment { old.unwrap_or(0) + u64::from(STEP) } else { new };
                 let expected = match update {
                     Update::Increment => Outcome::Count(new),
@@ -105,8 +113,10 @@ impl Model {
                 match (update, &mut self.value) {
                     (Update::Delete, _) => *self = Self::default(),
                     (Update::Touch, None) | (Update::SetIfAbsent, Some(_)) => {}
-                    (Update::Touch, Some((value, _))) => *self = fresh(*value),
-                    (_, None) => *self = fresh(new),
+                    (Update::Touch, Some((value, _))) => {
+                        *self = Self { is_computed: self.is_computed, ..fresh(*value, self.stale_period) }
+                    }
+                    (_, None) => *self = fresh(new, Duration::ZERO),
                     (_, Some((value, _))) => {
                         *value = new;
                         self.computation.iter_mut().for_each(|computation| computation.is_voided = true);
@@ -128,14 +138,16 @@ impl Model {
                 let Some(Computation { vacancy, is_voided }) = self.computation.take() else { return };
                 if matches!(step, Step::Fill) {
                     assert_eq!(vacancy.fill(&new, None).await, Ok(!is_voided));
-                    self.value = if is_voided { self.value } else { fresh(new).value };
+                    if !is_voided {
+                        *self = Self { is_computed: true, ..fresh(new, HERD.herd_timeout) };
+                    }
                 } else {
                     assert_eq!(vacancy.fail("why", Duration::from_hours(1)).await, Ok(!is_voided));
                     self.pause = (old.is_some() || !is_voided).then_some(now + EXPIRE);
                 }
             }
-            Step::Take(seconds) => {
-                _ = caches.rate_limiter("pages", Rate::new(1, Duration::from_secs(seconds))).unwrap().take("k", 1).await.unwrap();
+            Step::Take => {
+                _ = caches.rate_limiter("pages", Rate::new(1, Duration::from_secs(2))).unwrap().take("k", 1).await.unwrap();
             }
         }
     }

@@ -135,7 +135,8 @@ every_store! {
     updates::update_under_a_lock_notices_a_conflict_and_a_silent_loss
     updates::updates_keep_no_stale_value_alive
     updates::update_of_a_wrong_entry_changes_nothing
-    updates::rate_limiter_keeps_a_slow_key_only_for_the_pinned_expiry
+    updates::rate_limiter_keeps_a_slow_key_beyond_the_pinned_expiry
+    updates::counter_and_marker_get_no_stale_period
     updates::rate_limiter_admits_exactly_its_capacity
     updates::rate_limiter_allows_after_its_wait_and_leaves_no_key
     entries::entries_are_kept

@@ -79,10 +79,8 @@ pub(super) async fn tag_of_an_update_lasts_as_long_as_a_touch_between_its_reques
         assert_eq!(toucher.touch("k", expire).await, Ok(true));
         update.as_mut().await;
         assert_eq!(update.as_mut().take_output(), Some(Ok(2)));
-        match (store.ttl(&format!("cache:{name}:{{}}tag:{tag}")).await.unwrap(), toucher.ttl("k").await.unwrap()) {
-            (Ttl::Remaining(of_tag), Ttl::Remaining(of_entry)) => assert!(of_tag >= of_entry, "{tag}: {of_tag:?}"),
-            other => assert_eq!(other, (Ttl::Persistent, Ttl::Persistent), "{tag}"),
-        }
+        let ttls = (store.ttl(&format!("cache:{name}:{{}}tag:{tag}")).await.unwrap(), toucher.ttl("k").await.unwrap());
+        assert!(matches!(ttls, (Ttl::Remaining(of_tag), Ttl::Remaining(of_entry)) if of_tag >= of_entry), "{tag}: {ttls:?}");
     }
 }
 
@@ -108,7 +106,9 @@ pub(super) async fn update_ends_a_computation_and_wakes_its_waiters(store: Share
     assert_eq!(vacancy.fill(&9, None).await, Ok(false));
 
     // A stale value counts, and stays stale. A claim is no conflict, whether it comes after the read or before it.
-    updating.touch("k", Some(Duration::from_millis(1))).await.unwrap();
+    updating.delete("k").await.unwrap();
+    let Ok(Found::Vacant(vacancy)) = computing.lookup::<i8>("k", Duration::ZERO).await else { panic!("no vacancy") };
+    vacancy.fill(&1, Some(Duration::from_millis(1))).await.unwrap();
     sleep(Duration::from_millis(20)).await;
     let (_, revision) = contract::revise(&updating, "k", None).await.unwrap();
     let Ok(Found::Vacant(first)) = computing.lookup::<i8>("k", Duration::ZERO).await else { panic!("it is not stale") };
@@ -200,15 +200,38 @@ pub(super) async fn rate_limiter_allows_after_its_wait_and_leaves_no_key(store: 
     assert!(longest.take("k", u32::MAX).await.unwrap().allowed && !longest.take("k", 1_000).await.unwrap().allowed);
 }
 
-pub(super) async fn rate_limiter_keeps_a_slow_key_only_for_the_pinned_expiry(store: Shared, name: &str) {
+pub(super) async fn rate_limiter_keeps_a_slow_key_beyond_the_pinned_expiry(store: Shared, name: &str) {
     let caches =
         Caches::new(store.clone()).with_settings(name, CacheSettings::default().expire(HOUR).pin([Pinned::Expire])).unwrap();
     let limiter = caches.rate_limiter(name, Rate::new(1, 24 * HOUR)).unwrap();
     assert!(limiter.take("k", 1).await.unwrap().allowed);
     let refusal = limiter.take("k", 1).await.unwrap();
-    assert_eq!((refusal.allowed, refusal.retry_after, refusal.full_after), (false, HOUR, HOUR));
+    assert!(!refusal.allowed && refusal.retry_after > 23 * HOUR, "{refusal:?}");
     let left = store.ttl(&format!("cache:{name}:{{}}rate:1/86400000/1:k")).await;
-    assert!(matches!(left, Ok(Ttl::Remaining(left)) if HOUR / 2 < left && left <= HOUR), "{left:?}");
+    assert!(matches!(left, Ok(Ttl::Remaining(left)) if 23 * HOUR < left && left < 25 * HOUR), "{left:?}");
+}
+
+pub(super) async fn counter_and_marker_get_no_stale_period(store: Shared, name: &str) {
+    for tag in [None, Some("t")] {
+        let cache = open(&store, name, with_herd().expire(2 * HOUR)).with_tags(tag).unwrap();
+        cache.increment("counter", 1, None).await.unwrap();
+        cache.set_if_absent("marker", &1, None).await.unwrap();
+        cache.update("updated", |_: Option<u8>| 1).await.unwrap();
+        cache.set("set", &1, None).await.unwrap();
+        for (key, stale) in [("counter", 0), ("marker", 0), ("updated", 0), ("set", 1)] {
+            let lives = async |hours: u32| {
+                let ttl = cache.ttl(key).await.unwrap();
+                let most = (hours + stale) * HOUR;
+                assert!(matches!(ttl, Ttl::Remaining(left) if most - HOUR / 2 < left && left <= most), "{key}: {ttl:?}");
+            };
+            lives(2).await;
+            cache.touch(key, Some(4 * HOUR)).await.unwrap();
+            lives(4).await;
+            cache.update(key, |_: Option<u8>| Change::SetFor(2, 6 * HOUR)).await.unwrap();
+            lives(6).await;
+        }
+        cache.clear().await.unwrap();
+    }
 }
 
 pub(super) async fn update_under_a_lock_notices_a_conflict_and_a_silent_loss(store: Shared, name: &str) {

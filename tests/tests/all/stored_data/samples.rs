@@ -279,8 +279,12 @@ async fn counters(run: &Run) {
     let others = [open("cbor"), open("json").serializer("json"), open("herd").expire(DECADES).herd(HERD)];
     for counters in others.map(|builder| builder.open().unwrap()).iter().chain([&tagged]) {
         if run.writes() {
-            // The second increment changes an entry that exists.
-            counters.increment("visits", 1, None).await.unwrap();
+            // Only a set gives a counter a stale period. The next increment changes an entry that exists.
+            if counters.name() == "herd" {
+                counters.set("visits", &1, None).await.unwrap();
+            } else {
+                counters.increment("visits", 1, None).await.unwrap();
+            }
             counters.increment("visits", -70_001, None).await.unwrap();
         } else {
             assert_eq!(counters.get("visits").await, Ok(Some(-70_000)), "{}", counters.name());

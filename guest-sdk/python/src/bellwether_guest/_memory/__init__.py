@@ -34,6 +34,8 @@ class Entry:
     stale_at: float
     gone_at: float
     tags: list[str]
+    # Whether a lookup can bring the value back.
+    is_computed: bool = False
     # Until then, a `get` has asked its caller to recompute the stale value.
     claimed_until: float = 0
     # Tells an update that has read the entry why it is gone.

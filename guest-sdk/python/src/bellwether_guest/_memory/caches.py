@@ -9,13 +9,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from .. import _records as wit
-from .._errors import Error, InvalidError, LimitError
+from .._errors import CorruptError, Error, InvalidError, LimitError
 from .._values import decode_plain, encode
 from . import Address, Claim, Entry, Resource, rates, store, unavailable
 from .checks import MAX_VALUE, check_bytes, check_cbor, check_count, check_json, check_key, check_name, check_size, check_tags, check_time
 from .locks import Guard
 
 MAX_BATCH = 10_000
+
+# The expiry of a computed value if nobody has chosen one.
+COMPUTED_EXPIRY = 24 * 60 * 60 * 1000
 
 # In place of a host's deadline for an update, because time stands still.
 MAX_CONFLICTS = 100
@@ -57,6 +60,11 @@ class Cache(Resource):
         is_endless = isinstance(options.wait, wit.Wait_Forever)
         if not is_endless:
             store.reach()
+        for position, address in enumerate(addresses):
+            if address and self._is_unreadable_counter(address, options.unreadable):
+                if not is_endless:
+                    raise CorruptError(f"the counter {address.key!r} has another type than the caller expects: read it as an integer")
+                addresses[position] = None
         # The store does not know this claim, so the value is computed and not stored.
         unstored = wit.Outcome_Vacant(Vacancy(self, Address(self.name, "", "", None), Claim([])))
         outcomes = [self._look(address, options.tags, options.unreadable) if address and store.is_available else unstored for address in addresses]
@@ -117,12 +125,15 @@ class Cache(Resource):
         check_tags(options.tags)
         [address] = self._reach([key], options.content)
         entry = store.entries.get(address)
+        if entry is not None and entry.stale_at <= store.now and not entry.is_computed and not isinstance(operation, wit.Operation_Touch):
+            entry = None
         if isinstance(operation, wit.Operation_Increment):
             return wit.Applied_Sum(self._increment(address, entry, operation.value, options))
         if isinstance(operation, wit.Operation_SetIfAbsent) and entry is None:
             self.change(address, None, operation.value, options.expire, options.tags)
         elif isinstance(operation, wit.Operation_Touch) and entry is not None:
-            entry.stale_at, entry.gone_at = self._ends(options.expire)
+            if options.expire or self.expire:
+                entry.stale_at, entry.gone_at = self._ends(options.expire, _has_stale_period(entry))
         else:
             return wit.Applied_Skipped()
         return wit.Applied_Done()
@@ -142,29 +153,35 @@ class Cache(Resource):
         elif self.value_form() is wit.ValueForm.JSON:
             check_json(value)
 
-    def write(self, address: Address, value: bytes, expire: int | None, tags: Sequence[str]) -> None:
+    def write(
+        self, address: Address, value: bytes, expire: int | None, tags: Sequence[str], *, has_stale_period: bool = True, is_computed: bool = False
+    ) -> None:
+        if is_computed and expire is None and isinstance(self.options.expire, wit.Expiry_Default):
+            expire = COMPUTED_EXPIRY
         _remove(address)
-        store.entries[address] = Entry(value, *self._ends(expire), list(tags))
+        store.entries[address] = Entry(value, *self._ends(expire, has_stale_period), list(tags), is_computed)
 
     def change(self, address: Address, old: Entry | None, value: bytes, expire: int | None, tags: list[str]) -> None:
         """Writes a value that keeps the expiry and the tags of `old`, unless it has its own."""
         self.check_value(value)
+        has_stale_period = old is not None and _has_stale_period(old)
+        is_computed = old is not None and old.is_computed and has_stale_period
         if old is None:
-            self.write(address, value, expire, tags)
+            self.write(address, value, expire, tags, has_stale_period=False)
         elif old.is_invalidated:
             _remove(address)
         elif expire is not None:
-            self.write(address, value, expire, tags or old.tags)
+            self.write(address, value, expire, tags or old.tags, has_stale_period=has_stale_period, is_computed=is_computed)
         else:
             # The result of a refresh is discarded, but no second one begins before its end.
             if address in store.claims:
                 store.claims[address].is_voided = True
-            store.entries[address] = replace(old, value=value, tags=tags or old.tags)
+            store.entries[address] = replace(old, value=value, tags=tags or old.tags, is_computed=is_computed)
 
-    def _ends(self, expire: int | None) -> tuple[float, float]:
+    def _ends(self, expire: int | None, has_stale_period: bool) -> tuple[float, float]:
         """When an entry becomes stale, and when it is gone."""
         stale_at = store.now + (expire or self.expire or math.inf)
-        return stale_at, stale_at + (self.herd.herd_timeout if self.herd else 0)
+        return stale_at, stale_at + (self.herd.herd_timeout if self.herd and has_stale_period else 0)
 
     def _increment(self, address: Address, old: Entry | None, by: int, options: wit.SetOptions) -> int:
         is_ascii = isinstance(self.options.serializer, wit.Stage_None_)
@@ -181,6 +198,12 @@ class Cache(Resource):
             entry.claimed_until = store.now + self.herd.extend_timeout
             return wit.Reading_Miss()
         return wit.Reading_Miss() if entry is None else wit.Reading_Hit(entry.value)
+
+    def _is_unreadable_counter(self, address: Address, unreadable: list[int]) -> bool:
+        entry = store.entries.get(address)
+        if entry is None or entry.is_computed or zlib.crc32(entry.value) not in unreadable:
+            return False
+        return _counter(entry.value, isinstance(self.options.serializer, wit.Stage_None_)) is not None
 
     def _look(self, address: Address, tags: Sequence[str], unreadable: list[int]) -> object:
         if address in store.entries and zlib.crc32(store.entries[address].value) in unreadable:
@@ -250,7 +273,7 @@ class Vacancy(Resource):
         except Error as error:
             return error
         if self._give_back() and store.is_available and not self.claim.is_voided and self.claim.invalidated.isdisjoint(tags):
-            self.cache.write(self.address, value, expire, tags)
+            self.cache.write(self.address, value, expire, tags, is_computed=True)
         return None
 
     def _give_back(self) -> bool:
@@ -312,6 +335,10 @@ def _counter(data: bytes, is_ascii: bool) -> int | None:
     if is_ascii:
         return int(value) if isinstance(value, bytes) and re.fullmatch(rb"0|-?[1-9][0-9]{0,18}", value) else None
     return value if type(value) is int else None
+
+
+def _has_stale_period(entry: Entry) -> bool:
+    return entry.stale_at < entry.gone_at
 
 
 def _is_due(address: Address, entry: Entry) -> bool:

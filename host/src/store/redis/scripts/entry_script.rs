@@ -156,7 +156,7 @@ impl<'a> EntryScript<'a> {
             Self::Increment(increment, publish) => increment_arguments(&mut command, increment, publish),
             Self::Swap(swap, publish) => swap_arguments(&mut command, swap, publish),
             Self::Touch(_, TouchRequest { due, kept, tags }) => {
-                time_or_none(&mut command, *kept);
+                command.arg(kept.millis());
                 time_or_none(&mut command, *due);
                 if let Some(tags) = tags {
                     command.arg(tag_section(tags).unwrap_or_default());
@@ -232,7 +232,7 @@ pub(crate) fn touch_outcome(reply: &Value) -> Result<TouchOutcome, RequestError>
     })
 }
 
-fn take_arguments(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance, max_kept }: &TakeRequest) {
+fn take_arguments(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance }: &TakeRequest) {
     let mut packed = [0; 28];
     let mut rest = &mut packed[..];
     rest.put_u32_le(ticks);
@@ -240,7 +240,7 @@ fn take_arguments(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance, max_
         rest.put_u64_le(u64::try_from(time / u128::from(ticks)).unwrap_or(u64::MAX));
         rest.put_u32_le(u32::try_from(time % u128::from(ticks)).unwrap_or(0));
     }
-    command.arg(&packed[..]).arg(max_kept.map(Millis::millis));
+    command.arg(&packed[..]);
 }
 
 /// Parses the reply of `rate_take.lua`. `None` if the key holds other data.

@@ -1,8 +1,7 @@
 -- Adds a cost to the backlog of a rate limiter's key (rate.rs). The key holds the time at which its backlog ends, and expires then.
 -- Each time is a pair of microseconds and further ticks, because numbers are exact only up to 2^53. They are packed, because
 -- text made from a number loses digits.
--- KEYS: the key.  ARGV: the ticks of a microsecond, the cost and the tolerance, packed together; then the longest time to live in ms,
--- if there is one.
+-- KEYS: the key.  ARGV: the ticks of a microsecond, the cost and the tolerance, packed together.
 -- Returns the backlog from before, without its ticks if these are 0; or nothing if the key holds other data.
 local ticks, cost, cost_ticks, tolerance, tolerance_ticks = struct.unpack('<I4I8I4I8I4', ARGV[1])
 local time, state = redis.call('TIME'), redis.call('GET', KEYS[1])
@@ -37,9 +36,6 @@ end
 if is_too_long or is_allowed and cost + cost_ticks > 0 then
   -- The expiry is rounded up, and counts from a whole millisecond that has passed.
   local kept = sum / 1000 + 2
-  if ARGV[2] then
-    kept = math.min(kept, tonumber(ARGV[2]))
-  end
   redis.call('SET', KEYS[1], struct.pack('<I8I4', now + sum, sum_ticks), 'PX', string.format('%d', kept))
 end
 return backlog_ticks == 0 and backlog or {backlog, backlog_ticks}
