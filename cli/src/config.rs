@@ -38,7 +38,7 @@ struct Check {
     /// The configuration. By default the one of --config.
     file: Option<PathBuf>,
 
-    /// Checks just what `serve` loads: the file needs a route, and guests without one are left out.
+    /// Checks just what `serve` loads: the file needs a route, and guests without one are left out. If they have locks or caches, the file, --store or `BELLWETHER_STORE` has to name a store.
     #[arg(long)]
     serve: bool,
 }
@@ -50,9 +50,7 @@ pub(crate) async fn config(settings: &Settings, options: &Options) -> Result<u8,
             let Some(file) = file.as_ref().or(settings.config()) else {
                 return Err(Failure::usage("there is no configuration to check: name its file"));
             };
-            Box::pin(serve::check_config(&settings.for_checking(file.clone()), *serve))
-                .await
-                .map_err(|why| refusal(file, why))?;
+            Box::pin(serve::check_config(settings, file, *serve)).await.map_err(|why| refusal(file, why))?;
             output::line(&format!("{} is valid", file.display()))?;
         }
         Action::Sample => output::bytes(Config::sample().as_bytes())?,

@@ -111,6 +111,13 @@ impl From<Priority> for bellwether::runtime::GuestPriority {
     }
 }
 
+/// Whether somebody has chosen the stores. Otherwise they are in memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NamedStores {
+    pub(crate) of_locks: bool,
+    pub(crate) of_caches: bool,
+}
+
 impl Settings {
     /// The runtime for a guest. Without a store it keeps everything in memory. A guest starts even if its store cannot be reached yet, as it
     /// may not need the store at once.
@@ -178,6 +185,12 @@ impl Settings {
     /// As [`Settings::shared_locks`], but not for a store that cannot be reached.
     pub(crate) async fn lazy_locks(&self) -> Result<Runtime, Failure> {
         self.runtime_of_locks(|store| store.lazy(true)).await
+    }
+
+    /// The stores that the options, the environment or a configuration name.
+    pub(crate) fn named_stores(&self, config: Option<&Config>) -> NamedStores {
+        let of_caches = self.store.is_some() || config.is_some_and(Config::has_store);
+        NamedStores { of_locks: of_caches || self.lock_store.is_some() || config.is_some_and(Config::has_lock_store), of_caches }
     }
 
     /// The file of the configuration.

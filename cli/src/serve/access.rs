@@ -29,9 +29,7 @@ impl Access {
         Ok(match (guest.tokens(), listen) {
             (Some(tokens), _) => Self::Token(tokens.clone()),
             (None, _) if guest.api().is_none() => Self::Everybody,
-            (None, Address::Tcp(address)) if address.ip().to_canonical().is_loopback() => {
-                Self::NoBrowser { needs_local_host: !route.has_host() }
-            }
+            (None, Address::Tcp(_)) if listen.is_local() => Self::NoBrowser { needs_local_host: !route.has_host() },
             (None, Address::Tcp(address)) if !allows_anonymous => {
                 let why = format!(
                     "everybody who reaches {address} could call the plugin {}: give it a token with --token-file or the guest's `token`, \

@@ -21,11 +21,11 @@ use super::pending_encryption::{self, Served};
 use super::plan::Plan;
 use super::routes::Routes;
 use super::server::Server;
-use super::{Options, reload_metrics, systemd};
+use super::{Options, reload_metrics, store, systemd};
 use crate::debugging::{self, Debugger};
 use crate::failure::Failure;
 use crate::output;
-use crate::settings::Settings;
+use crate::settings::{NamedStores, Settings};
 use crate::signals::Reloads;
 
 /// How often retired guests are looked at.
@@ -37,6 +37,7 @@ pub(super) struct Apps<'a> {
     pub(super) runtime: Runtime,
     /// As it was at the start.
     pub(super) listen: Address,
+    stores: NamedStores,
     fixed: FixedSettings,
     /// The same settings as the last reload has found them.
     last_read: FixedSettings,
@@ -67,20 +68,22 @@ impl<'a> Apps<'a> {
             Debugger::start(&runtime, debugging::Options::for_server())?;
         }
         let started = Self::load(settings, options, runtime, plan).await?;
+        started.0.check_stores(started.0.stores)?;
         started.0.guests.values().for_each(Guest::log_api);
         reload_metrics::start();
         Ok(started)
     }
 
     /// The same without a store, for a runtime that serves nothing.
-    pub(super) async fn try_start(
-        settings: &'a Settings,
-        config: Option<Config>,
-        options: &'a Options,
-    ) -> Result<Runtime, Failure> {
+    pub(super) async fn try_start(settings: &'a Settings, config: Option<Config>, options: &'a Options) -> Result<Self, Failure> {
         let plan = Plan::new(settings, config.as_ref(), options)?;
         let runtime = settings.trial_runtime(config, &options.stages).await?;
-        Ok(Self::load(settings, options, runtime, plan).await?.0.runtime)
+        Ok(Self::load(settings, options, runtime, plan).await?.0)
+    }
+
+    /// Refuses guests that need another store than these.
+    pub(super) fn check_stores(&self, named: NamedStores) -> Result<(), Failure> {
+        store::check(named, &self.guests, &self.http, &self.listen)
     }
 
     async fn load(settings: &'a Settings, options: &'a Options, runtime: Runtime, plan: Plan) -> Result<(Self, Routes), Failure> {
@@ -91,6 +94,7 @@ impl<'a> Apps<'a> {
             options,
             runtime,
             listen,
+            stores: plan.stores,
             last_read: fixed.clone(),
             fixed,
             http,
@@ -151,12 +155,14 @@ impl<'a> Apps<'a> {
         let builder = options.stages.choose(settings.with_options(builder))?.fetch_stages().await?;
         let stages = runtime.prepare_stages(&builder).await.map_err(|why| explain(why.into()))?;
         let (guests, routes) = self.prepare_guests(&plan, new_tenants).await.map_err(explain)?;
+        store::check(self.stores, &guests, &plan.http, &self.listen).map_err(explain)?;
         // The running process says nothing about these settings, and the next start must not be the first to refuse them.
         if !unapplied.is_empty() {
             let restarted = Box::pin(Self::try_start(settings, settings.read_config()?, options)).await?;
-            restarted.shutdown_within(Duration::ZERO).await;
+            restarted.runtime.shutdown_within(Duration::ZERO).await;
+            restarted.check_stores(plan.stores)?;
             let running = Served { caches: &runtime.caches(), guests: &self.guests, http: &self.http };
-            let edited = Served { caches: &restarted.caches(), guests: &guests, http: &plan.http };
+            let edited = Served { caches: &restarted.runtime.caches(), guests: &guests, http: &plan.http };
             pending_encryption::check(&self.unapplied(&plan), running, edited)?;
         }
         Ok(Prepared { plan, stages, guests, routes })

@@ -1,5 +1,7 @@
 //! `config check`: a start of `serve` that has no store and does not listen.
 
+use std::path::Path;
+
 use bellwether::Runtime;
 use bellwether::config::ConfiguredGuest;
 use bellwether::error::Error;
@@ -9,19 +11,28 @@ use super::Options;
 use super::apps::Apps;
 use super::guest::of_guest;
 use crate::failure::Failure;
+use crate::output;
 use crate::settings::Settings;
 
-/// Checks the configuration of `settings`. Unless it `is_for_serve`, it needs no routes, and all its guests count.
+/// Checks a configuration. Unless it `is_for_serve`, it needs no routes, and all its guests count.
 ///
 /// # Errors
 /// For anything that would keep a command from using it.
-pub(crate) async fn check_config(settings: &Settings, is_for_serve: bool) -> Result<(), Failure> {
+pub(crate) async fn check_config(given: &Settings, file: &Path, is_for_serve: bool) -> Result<(), Failure> {
+    let settings = &given.for_checking(file.to_owned());
     let Some(config) = settings.read_config()? else { return Ok(()) };
+    let stores = given.named_stores(Some(&config));
     let (options, routes) = (Options::default(), &config.http().routes);
     let has_route = |guest: &ConfiguredGuest| routes.iter().any(|route| route.guest() == guest.name());
     let others: Vec<_> = config.guests().filter(|guest| !is_for_serve && !has_route(guest)).cloned().collect();
     let runtime = if is_for_serve || !routes.is_empty() {
-        Box::pin(Apps::try_start(settings, Some(config), &options)).await?
+        let apps = Box::pin(Apps::try_start(settings, Some(config), &options)).await?;
+        match apps.check_stores(stores) {
+            // The file may be checked on another machine than the one whose environment names the store.
+            Err(why) if !is_for_serve => output::warn(&format!("`serve` would not start here: {why}")),
+            checked => checked?,
+        }
+        apps.runtime
     } else {
         settings.trial_runtime(Some(config), &options.stages).await?
     };

@@ -11,7 +11,7 @@ use bellwether::error::{Error, Invalid, RegistryFault};
 use bellwether::guest::Directory;
 use bellwether::oci::Reference;
 use bellwether::runtime::{
-    Capture, ComponentDigest, ComponentSource, FetchedComponent, GuestPolicy, GuestRun, HttpGuest, Output,
+    Capture, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy, GuestRun, HttpGuest, Output,
 };
 use bellwether::{Runtime, Tenant};
 use futures_util::FutureExt as _;
@@ -44,6 +44,7 @@ pub(super) struct Guest {
     read: Version,
     /// The same for a tag: the last manifest that was pulled.
     manifest: Option<ComponentDigest>,
+    may_use_store: bool,
 }
 
 type Version = Option<(SystemTime, u64)>;
@@ -67,6 +68,7 @@ impl Guest {
         let read = version(&plan.file);
         let component = runtime.fetch(plan.source.clone()).await?;
         let manifest = component.manifest_digest();
+        let may_use_store = plan.configured.is_some() || imports_store(&component);
         let known: &[_] = if is_start || present.is_some() { &policy.grant.directories } else { &[] };
         let usable = without_missing_directories(tenant.id(), &plan.policy, known);
         let api = api(&plan, &component, present, options).await?;
@@ -76,7 +78,7 @@ impl Guest {
         };
         let kept = present.filter(has_api).map(Self::handler).filter(|handler| handler.digest() == component.digest()).cloned();
         if let Some(handler) = kept.clone().filter(|_| plan.policy == *policy) {
-            return Ok(Self { tenant, handler, api, plan, read, manifest });
+            return Ok(Self { tenant, handler, api, plan, read, manifest, may_use_store });
         }
         tenant.check_policy(&usable).map_err(|why| refused_setting(&plan, why))?;
         // The build has to start within its new limits, which its own tenant does not have yet. This also keeps its code compiled.
@@ -87,7 +89,7 @@ impl Guest {
             Some(handler) => handler,
             None => load_handler(&tenant, &plan, api.as_deref(), component, options).await?,
         };
-        Ok(Self { tenant, handler, api, plan, read, manifest })
+        Ok(Self { tenant, handler, api, plan, read, manifest, may_use_store })
     }
 
     /// False if its tenant has that policy already. Its idle instances then stay.
@@ -102,6 +104,16 @@ impl Guest {
 
     pub(super) fn planned_policy(&self) -> &GuestPolicy {
         &self.plan.policy
+    }
+
+    /// Whether it has a table in the configuration.
+    pub(super) fn is_configured(&self) -> bool {
+        self.plan.configured.is_some()
+    }
+
+    /// False for a file that imports neither locks nor caches. It gets them without asking, so its grant says nothing.
+    pub(super) fn may_use_store(&self) -> bool {
+        self.may_use_store
     }
 
     pub(super) fn tenant(&self) -> &Arc<Tenant> {
@@ -235,6 +247,11 @@ async fn api(
     api.transpose().map_err(|why| of_guest(plan.configured.as_ref(), why))
 }
 
+fn imports_store(component: &FetchedComponent) -> bool {
+    let is_of_store = |name: &str| ["bellwether:", "wasi:keyvalue/"].iter().any(|package| name.starts_with(package));
+    ComponentInfo::read(component.clone()).is_ok_and(|info| info.imports().any(is_of_store))
+}
+
 /// Says how to serve a plugin that was refused as a handler.
 fn with_remedy(mut error: Error, is_handler: bool, component: &FetchedComponent) -> Error {
     if let Error::Invalid(Invalid::Component { why, .. }) = &mut error
@@ -323,7 +340,7 @@ fn keep_prefix(plan: &mut PlannedGuest, present: &GuestPolicy) -> Result<(), Fai
     let why = if plan.policy.prefix != present.prefix {
         "the guest's locks and entries are under the former one"
     } else if plan.policy.shared_prefix != present.shared_prefix {
-        "another guest's prefix is now empty or overlaps it: give that guest a prefix of its own"
+        "it is now shared, or another guest's prefix is empty or overlaps it: restart, or give that guest a prefix of its own"
     } else {
         return Ok(());
     };

@@ -36,6 +36,14 @@ impl Address {
         }
     }
 
+    /// Whether only this machine can connect.
+    pub(super) fn is_local(&self) -> bool {
+        match self {
+            Self::Tcp(address) => address.ip().to_canonical().is_loopback(),
+            Self::Unix(_) => true,
+        }
+    }
+
     pub(super) fn of_config(config: &HttpConfig) -> Self {
         config.unix_socket.clone().map_or(Self::Tcp(config.listen.unwrap_or(DEFAULT)), Self::Unix)
     }

@@ -40,6 +40,7 @@ mod request_record;
 mod request_trace;
 mod routes;
 mod server;
+mod store;
 mod systemd;
 mod unread_body;
 mod wording;
@@ -53,6 +54,8 @@ mod wording;
 ///
 /// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. Each is a tenant: its lines begin
 /// with `[NAME]`, and a request that its quotas refuse gets the status 429.
+///
+/// Guests with locks or caches need a store, even `memory:`. Only a component that is served on loopback or a Unix socket needs none.
 ///
 /// On SIGTERM and Ctrl-C, no new connections are accepted, and the requests that have begun are answered. SIGHUP applies the routes,
 /// guests, stages and quotas that the configuration has now. If it has an error, nothing changes.

@@ -10,7 +10,7 @@ use bellwether::runtime::{CallLimits, ComponentSource, GuestPolicy};
 
 use super::{Options, capacity};
 use crate::failure::Failure;
-use crate::settings::{self, Settings};
+use crate::settings::{self, NamedStores, Settings};
 use crate::world::World;
 use crate::{output, registries, run};
 
@@ -20,6 +20,7 @@ pub(super) struct Plan {
     /// By their names in the routes.
     pub(super) guests: BTreeMap<String, PlannedGuest>,
     pub(super) fixed: FixedSettings,
+    pub(super) stores: NamedStores,
 }
 
 #[derive(Clone)]
@@ -77,7 +78,8 @@ impl Plan {
                 PlannedGuest { configured, file, source, is_pinned, registries, policy, is_plugin, world, tokens },
             );
         }
-        Ok(Self { http, guests, fixed: config.map(Config::fixed_settings).cloned().unwrap_or_default() })
+        let fixed = config.map(Config::fixed_settings).cloned().unwrap_or_default();
+        Ok(Self { http, guests, fixed, stores: settings.named_stores(config) })
     }
 }
 

@@ -33,8 +33,8 @@ impl Service {
         let (store, listen, metrics) = (redis.url(), format!("127.0.0.1:{}", free_port()), free_port());
         let config = format!(
             "version = 1\nstore.url = '{store}'\nmetrics.tenants = 5\n\
-             guests.shop = {{ component = {guest:?}, locks = ['*'], caches = ['*'] }}\n\
-             guests.trial = {{ component = {guest:?}, locks = ['*'], caches = ['*'], quotas.requests = '1/1h' }}\n\
+             guests.shop = {{ component = {guest:?}, shared_prefix = true, locks = ['*'], caches = ['*'] }}\n\
+             guests.trial = {{ component = {guest:?}, shared_prefix = true, locks = ['*'], caches = ['*'], quotas.requests = '1/1h' }}\n\
              [http]\nlisten = '{listen}'\ntimeout = '10m'\ncaches.responses.max_wait = '10m'\n\
              route = [{{ guest = 'shop' }}, {{ path = '/count/trial', guest = 'trial' }}, {{ path = '/wait', guest = 'shop', cache = 'responses' }}]"
         );

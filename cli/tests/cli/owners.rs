@@ -83,7 +83,8 @@ fn owner_keeps_its_prefix_under_a_store_prefix_that_ends_alike() {
 
 #[test]
 fn owner_of_a_shared_cache_has_to_be_named_only_for_writes() {
-    let shell = Shell::new(&(guest("a", "") + &guest("b", "encryption = { key_file = 'one', plain_entries = 'read' }")));
+    let keys = "shared_prefix = true\nencryption = { key_file = 'one', plain_entries = 'read' }";
+    let shell = Shell::new(&(guest("a", "shared_prefix = true") + &guest("b", keys)));
     assert!(shell.run("set c k 1").failed(2).contains("\"a\" or \"b\""));
     shell.run("set c k 1 --guest a").ok();
     let refused = shell.run("cache rewrite");

@@ -267,6 +267,7 @@ fn serve_gives_requests_to_the_guests_of_the_configuration() {
     let text = format!(
         r#"
         version = 1
+        store.url = "memory:"
         [guests.new]
         component = {new:?}
         [guests.old]

@@ -223,7 +223,7 @@ fn top_shows_the_metrics_of_serve_through_its_restart() {
     let (folder, guest) = (directory().unwrap(), component("test-http"));
     let guest = guest.to_str().unwrap();
     let config = format!(
-        "version = 1\ncache.in_metrics = ['visits']\nmetrics.tenants = 5\nhttp.route = [{{ guest = 'shop' }}]\n\
+        "version = 1\nstore.url = 'memory:'\ncache.in_metrics = ['visits']\nmetrics.tenants = 5\nhttp.route = [{{ guest = 'shop' }}]\n\
          guests.shop = {{ component = {guest:?}, locks = ['*'], caches = ['*'] }}"
     );
     let file = folder.join("bellwether.toml");

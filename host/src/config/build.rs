@@ -1,18 +1,18 @@
 //! Turns a parsed configuration file into a [`Config`].
 
 use std::collections::BTreeMap;
+use std::convert::identity;
 use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
 use super::caches::{keyring, near_limits, settings_of_all, settings_of_one, with_encryption};
 use super::explain::most_similar;
-use super::file;
-use super::guests::{ConfiguredGuest, mark_shared_prefixes};
+use super::guests::ConfiguredGuest;
 use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
 use super::store::ConfiguredStore;
-use super::units::{Size, Time};
-use super::{BearerTokens, Config, FixedSettings};
+use super::units::{OrNone, Size, Time};
+use super::{BearerTokens, Config, FixedSettings, file, isolation};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
@@ -28,6 +28,8 @@ use crate::runtime::{
 pub(super) enum Refused {
     /// One field is wrong: its name and the problem.
     Field(&'static str, &'static str),
+    /// One field does not fit another table: its name and the problem.
+    Conflict(&'static str, String),
     /// Something is wrong in this table.
     Table(String, Box<Refused>),
     /// One of the values is invalid.
@@ -93,13 +95,18 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         runtime = runtime.stage_with(stage.name, source, options);
     }
     let guests = file.guests.into_iter().map(|(name, guest)| {
-        let configured =
-            configured_guest(&name, &guest, &mut registries, resolve).map_err(|why| why.within(format!("guests.{name}")))?;
+        let configured = configured_guest(&name, &guest, &guest_policy, &mut registries, resolve)
+            .map_err(|why| why.within(format!("guests.{name}")))?;
         Ok((name, configured))
     });
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
-    mark_shared_prefixes(guests.values_mut());
     let http = http_config(file.http, &guests, resolve)?;
+    isolation::check_prefixes(&guests, &http.routes)?;
+    isolation::check_tokens(&guests)?;
+    if guest_policy.keyring.is_some() && !matches!(runtime.configured_caches.encryption, Some(Some(_))) {
+        isolation::check_encryption(&guests, &http.routes)?;
+    }
+    isolation::mark_shared_prefixes(&mut guests);
     Ok(Config { runtime: runtime.registries(registries), store: configured, lock_store, guest_policy, guests, http, fixed })
 }
 
@@ -219,19 +226,21 @@ fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Re
         ("guest.component", guest.component.is_some()),
         ("guest.sha256", guest.sha256.is_some()),
         ("guest.prefix", guest.prefix.is_some()),
+        ("guest.shared_prefix", guest.shared_prefix.is_some()),
         ("guest.token", guest.token.is_some()),
         ("guest.world", guest.world.is_some()),
         ("guest.world_name", guest.world_name.is_some()),
     ];
     match named.into_iter().find(|(_, given)| *given) {
         Some((field, _)) => Err(Refused::Field(field, WHY)),
-        None => policy_of("guest", guest, resolve).map_err(|why| why.within("guest")),
+        None => policy_of("guest", guest, &GuestPolicy::default(), resolve).map_err(|why| why.within("guest")),
     }
 }
 
 fn configured_guest(
     name: &str,
     guest: &file::Guest,
+    defaults: &GuestPolicy,
     registries: &mut Registries,
     resolve: &dyn Fn(&Path) -> PathBuf,
 ) -> Result<ConfiguredGuest, Refused> {
@@ -245,9 +254,10 @@ fn configured_guest(
         name: name.to_owned(),
         digest: pin("sha256", guest.sha256.as_deref())?,
         component: locate(component, registries, resolve)?,
-        policy: policy_of(&format!("guests.{name}"), guest, resolve)?,
+        policy: policy_of(&format!("guests.{name}"), guest, defaults, resolve)?,
         tokens: guest.token.as_ref().map(|secret| BearerTokens::of(secret, resolve)),
         world: guest.world.as_ref().map(|path| (resolve(path), guest.world_name.clone())),
+        states_encryption: guest.encryption.is_some(),
     })
 }
 
@@ -255,7 +265,13 @@ fn pin(field: &'static str, text: Option<&str>) -> Result<Option<ComponentDigest
     text.map(str::parse).transpose().map_err(|_| Refused::Field(field, ComponentDigest::MALFORMED))
 }
 
-fn policy_of(table: &str, guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<GuestPolicy, Refused> {
+/// Only limits and quotas come from `defaults`. `reuse` does not, because it lets a request find the data of earlier ones.
+fn policy_of(
+    table: &str,
+    guest: &file::Guest,
+    defaults: &GuestPolicy,
+    resolve: &dyn Fn(&Path) -> PathBuf,
+) -> Result<GuestPolicy, Refused> {
     if guest.network && !guest.allow.is_empty() {
         return Err(Refused::Field("allow", "has no effect with `network = true`, which allows all hosts: keep one of them"));
     }
@@ -264,7 +280,11 @@ fn policy_of(table: &str, guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBu
     }
     let prefix = guest.prefix.clone().unwrap_or_default();
     Prefix::new(&prefix)?;
-    let mut policy = GuestPolicy::default().grant(grant(guest, resolve)?).call_limits(call_limits(guest)).prefix(prefix);
+    let mut policy = GuestPolicy::default()
+        .grant(grant(guest, resolve)?)
+        .call_limits(call_limits(guest, defaults.call_limits))
+        .prefix(prefix)
+        .shared_prefix(guest.shared_prefix == Some(true));
     for host in &guest.allow {
         policy = policy.allow(host.parse()?);
     }
@@ -277,21 +297,20 @@ fn policy_of(table: &str, guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBu
             }
         }
     }
-    policy.keyring = keyring(guest.encryption.as_ref(), resolve)?;
+    policy.keyring = keyring(guest.encryption.as_ref().and_then(|given| given.0.as_ref()), resolve)?;
     policy.reuse = guest.reuse.unwrap_or(policy.reuse);
-    Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas)?))
+    Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas, &defaults.tenant_quotas)?))
 }
 
-fn tenant_quotas(given: &file::Quotas) -> Result<TenantQuotas, Error> {
-    let default = TenantQuotas::default();
+fn tenant_quotas(given: &file::Quotas, default: &TenantQuotas) -> Result<TenantQuotas, Error> {
     let quotas = TenantQuotas {
-        write_bytes: given.write_bytes.map(|budget| budget.0),
-        requests: given.requests.map(|budget| budget.0),
-        requests_at_once: given.requests_at_once,
-        processor_time: given.processor_time.map(|budget| budget.0),
-        cores: given.cores,
-        memory: given.memory.map(|size| size.0),
-        calls: given.calls,
+        write_bytes: limit(given.write_bytes, |budget| budget.0, default.write_bytes),
+        requests: limit(given.requests, |budget| budget.0, default.requests),
+        requests_at_once: given.requests_at_once.or(default.requests_at_once),
+        processor_time: limit(given.processor_time, |budget| budget.0, default.processor_time),
+        cores: limit(given.cores, identity, default.cores),
+        memory: limit(given.memory, |size| size.0, default.memory),
+        calls: limit(given.calls, identity, default.calls),
         wait: given.wait.map_or(default.wait, |time| time.0),
     };
     // The explanation names the table in place of the tenant.
@@ -314,21 +333,30 @@ fn grant(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Gran
     })
 }
 
-fn call_limits(guest: &file::Guest) -> CallLimits {
-    let mut limits = CallLimits::default().deadline(guest.deadline.map(|time| time.0));
-    limits.processor_time = guest.processor_time.map(|time| time.0);
+fn call_limits(guest: &file::Guest, mut limits: CallLimits) -> CallLimits {
+    if let Some(OrNone(deadline)) = guest.deadline {
+        limits = limits.deadline(deadline.map(|time| time.0));
+    }
+    if let Some(Time(grace)) = guest.disconnect_grace {
+        limits = limits.disconnect_grace(grace);
+    }
+    limits.processor_time = limit(guest.processor_time, |time| time.0, limits.processor_time);
     set_size(&mut limits.memory, guest.memory);
     set_size(&mut limits.call_bytes, guest.call_bytes);
     set_size(&mut limits.bytes, guest.bytes);
     set_size(&mut limits.output, guest.output);
-    set_time(&mut limits.disconnect_grace, guest.disconnect_grace);
     set_time(&mut limits.max_lease, guest.max_lease);
     set_time(&mut limits.min_retry, guest.min_retry);
     limits.table = guest.table.unwrap_or(limits.table);
     limits.resources = guest.resources.unwrap_or(limits.resources);
     limits.calls = guest.calls.unwrap_or(limits.calls);
     limits.lock_names = guest.lock_names.unwrap_or(limits.lock_names);
-    limits.write_bytes(guest.write_bytes.map(|size| size.0))
+    limits.write_bytes(limit(guest.write_bytes, |size| size.0, limits.write_bytes))
+}
+
+/// A limit that a table gives, lifts, or leaves at its default.
+fn limit<T, U>(given: Option<OrNone<T>>, convert: impl FnOnce(T) -> U, default: Option<U>) -> Option<U> {
+    given.map_or(default, |given| given.0.map(convert))
 }
 
 fn compile_limits(code: &file::Code) -> Result<CompileLimits, Refused> {

@@ -104,6 +104,7 @@ pub(super) fn refusal(text: &str, table: &str, why: Refused) -> String {
     match why {
         Refused::Table(table, why) => refusal(text, &table, *why),
         Refused::Field(field, why) => wrong_field(text, table, field, why),
+        Refused::Conflict(field, why) => wrong_field(text, table, field, &why),
         Refused::Error(Error::Invalid(Invalid::TenantSetting { setting, why, .. })) => {
             wrong_field(text, table, &format!("quotas.{setting}"), &why)
         }

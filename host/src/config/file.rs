@@ -40,7 +40,7 @@ pub(super) struct File {
     /// Components that provide stages.
     #[serde(default, rename = "stage")]
     pub(super) stages: Vec<Stage>,
-    /// What guests without a table in `[guests]` may do and use.
+    /// What guests without a table in `[guests]` may do and use. Its limits and quotas are also the defaults of those tables.
     #[serde(default)]
     pub(super) guest: Guest,
     /// Guests with settings of their own, by name, for `bellwether run NAME` and for routes. Each is a tenant.
@@ -67,7 +67,7 @@ pub(super) struct Store {
     /// The address: `memory:` for the memory of this process; `redis://[user:password@]host[:port][/db]` for a single server, or
     /// `rediss://` with TLS; `unix://[user:password@]/path[?db=…]` for its Unix socket;
     /// `redis+sentinel://host[:port],host…/service[/db]` for the primary that Sentinels name; `redis+cluster://host[:port],host…`
-    /// for a Redis Cluster.
+    /// for a Redis Cluster. `bellwether serve` needs an address if its guests have locks or caches. Otherwise the default is `memory:`.
     pub(super) url: Option<String>,
     /// The environment variable with the address, instead of `url`. It keeps a password out of this file.
     pub(super) url_env: Option<String>,
@@ -365,7 +365,8 @@ impl std::fmt::Debug for Guest {
     }
 }
 
-/// What a guest may do and use. A table of `[guests]` takes none of the values of `[guest]`.
+/// What a guest may do and use. A table of `[guests]` inherits the limits and quotas of `[guest]`, and "none" lifts one
+/// that has no default. It inherits no grants, no secrets and no `reuse`.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Guest {
@@ -373,10 +374,14 @@ pub(super) struct Guest {
     pub(super) component: Option<PathBuf>,
     /// The digest of the component, as `sha256sum` prints it. Another component is refused.
     pub(super) sha256: Option<String>,
-    /// The start of the names of its locks and caches, after the `prefix` of the store.
+    /// The start of the names of its locks and caches, after the `prefix` of the store. If several guests have locks or caches, each
+    /// needs a prefix that is not the start of another's.
     pub(super) prefix: Option<String>,
+    /// Whether its prefix can be missing, or overlap those of other guests that allow it. Such guests can use each other's locks and
+    /// entries.
+    pub(super) shared_prefix: Option<bool>,
     /// The bearer token that clients of `bellwether serve` need for this guest: `{ file = "…" }` or `{ env = "…" }`. The secret can have
-    /// several tokens, each on a line. By default clients need none.
+    /// several tokens, each on a line. No two guests can have the same token. By default clients need none.
     pub(super) token: Option<GuestValue>,
     /// The WIT of the world that a served plugin has to fit. That world then decides the API. By default the plugin's own does.
     pub(super) world: Option<PathBuf>,
@@ -410,9 +415,9 @@ pub(super) struct Guest {
     #[serde(default, rename = "directory")]
     pub(super) directories: Vec<Directory>,
     /// How long a guest can run. By default there is no limit.
-    pub(super) deadline: Option<Time>,
+    pub(super) deadline: Option<OrNone<Time>>,
     /// How long one run or request can compute. By default there is no limit.
-    pub(super) processor_time: Option<Time>,
+    pub(super) processor_time: Option<OrNone<Time>>,
     /// How long an HTTP handler can go on after its client has left. By default it is cancelled at once.
     pub(super) disconnect_grace: Option<Time>,
     /// The memory of a guest. What it reads from caches can take as much memory of the host again.
@@ -430,7 +435,7 @@ pub(super) struct Guest {
     /// What a run can print within a day.
     pub(super) output: Option<Size>,
     /// What a run can write to caches within a day: keys, and values as they are stored. By default there is no limit.
-    pub(super) write_bytes: Option<Size>,
+    pub(super) write_bytes: Option<OrNone<Size>>,
     /// How many different lock names a run can use within a day. The store keeps something of each for five minutes.
     pub(super) lock_names: Option<u64>,
     /// The longest lease of a lock. A lock without a lease gets this one, and is renewed.
@@ -441,8 +446,9 @@ pub(super) struct Guest {
     /// then find in memory what earlier ones have left there.
     #[schemars(range(min = 1))]
     pub(super) reuse: Option<u32>,
-    /// The keys that encrypt the values of this guest, in the place of those of `[cache]` and `[caches]`.
-    pub(super) encryption: Option<Encryption>,
+    /// The keys that encrypt the values of this guest, in the place of those of `[cache]` and `[caches]`. With "none" it has no
+    /// keys of its own.
+    pub(super) encryption: Option<OrNone<Encryption>>,
     /// What all runs and HTTP requests of a guest can use together, in each process.
     #[serde(default)]
     pub(super) quotas: Quotas,
@@ -452,19 +458,19 @@ pub(super) struct Guest {
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Quotas {
     /// What it can write to caches in each period. By default there is no limit.
-    pub(super) write_bytes: Option<PerPeriod<Size>>,
+    pub(super) write_bytes: Option<OrNone<PerPeriod<Size>>>,
     /// Its requests to the store in each period. By default there is no limit.
-    pub(super) requests: Option<PerPeriod<u64>>,
+    pub(super) requests: Option<OrNone<PerPeriod<u64>>>,
     /// Its cache requests at once. Further ones wait. By default 32 for each of its `cores`, or else 64.
     pub(super) requests_at_once: Option<usize>,
     /// Its processor time in each period. Calls end when it is spent. By default there is no limit.
-    pub(super) processor_time: Option<PerPeriod<Time>>,
+    pub(super) processor_time: Option<OrNone<PerPeriod<Time>>>,
     /// How many cores it can keep busy. It is slowed down to that. By default there is no limit.
-    pub(super) cores: Option<f64>,
+    pub(super) cores: Option<OrNone<f64>>,
     /// The memory of all its instances together, including those of stages. By default there is no limit.
-    pub(super) memory: Option<Size>,
+    pub(super) memory: Option<OrNone<Size>>,
     /// How many runs and HTTP requests it can have at once. By default there is no limit.
-    pub(super) calls: Option<usize>,
+    pub(super) calls: Option<OrNone<usize>>,
     /// How long a further one waits for its turn. Then it fails; an HTTP request gets the status 429.
     pub(super) wait: Option<Time>,
 }

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use super::BearerTokens;
 use crate::error::{Error, Invalid};
-use crate::names::CACHES;
 use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Tenant};
 
 /// A guest with a table `[guests.NAME]` in the configuration.
@@ -17,6 +16,8 @@ pub struct ConfiguredGuest {
     /// Only a server needs them, so other commands work while the secret is missing.
     pub(super) tokens: Option<Result<BearerTokens, String>>,
     pub(super) world: Option<(PathBuf, Option<String>)>,
+    /// Whether its table has `encryption`, even as "none".
+    pub(super) states_encryption: bool,
 }
 
 impl ConfiguredGuest {
@@ -66,26 +67,12 @@ impl ConfiguredGuest {
 
     /// Adds the tenant with its name and its policy. Load [`ConfiguredGuest::source`] with it.
     ///
-    /// The prefix is that of the configuration. It is [shared](GuestPolicy::shared_prefix) if it is empty, or overlaps `cache:` or
-    /// that of another guest there.
+    /// The prefix is that of the configuration. It is [shared](GuestPolicy::shared_prefix) if its table says so. It also counts as
+    /// shared if it is empty, or overlaps `cache:` or that of a guest without locks and caches.
     ///
     /// # Errors
     /// As [`Runtime::tenant`], which refuses a second call: [`Runtime::find_tenant`] returns the tenant again.
     pub fn tenant(&self, runtime: &Runtime) -> Result<Tenant, Error> {
         runtime.tenant(&self.name, self.policy.clone())
-    }
-}
-
-/// A configuration can give guests the same locks and caches, which tenants have only if their policies say so.
-pub(super) fn mark_shared_prefixes<'a>(guests: impl Iterator<Item = &'a mut ConfiguredGuest>) {
-    let mut policies: Vec<_> = guests.map(|guest| &mut guest.policy).collect();
-    // In this order, a prefix is directly followed by all that begin with it.
-    policies.sort_by(|one, other| one.prefix.cmp(&other.prefix));
-    let mut policies = policies.into_iter().peekable();
-    while let Some(first) = policies.next() {
-        first.shared_prefix = CACHES.starts_with(&first.prefix) || first.prefix.starts_with(CACHES);
-        while let Some(longer) = policies.next_if(|next| next.prefix.starts_with(&first.prefix)) {
-            (first.shared_prefix, longer.shared_prefix) = (true, true);
-        }
     }
 }

@@ -19,6 +19,7 @@ mod file;
 mod fixed;
 mod guests;
 mod http;
+mod isolation;
 mod owners;
 mod registries;
 mod schema;
@@ -56,7 +57,8 @@ impl Config {
     /// no guest needs none.
     ///
     /// # Errors
-    /// [`Invalid::Config`] for a file that cannot be read or has invalid settings. The text names the place and the remedy.
+    /// [`Invalid::Config`] for a file that cannot be read or has invalid settings. That includes guests that share a token, or
+    /// share their data without `shared_prefix`. The text names the place and the remedy.
     pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {
         let path = path.as_ref();
         let what = path.display().to_string();
@@ -90,7 +92,7 @@ impl Config {
     }
 
     /// The policy of the table `[guest]`, for guests that have no table of their own. Give it to their tenants: no tenant has it by
-    /// itself.
+    /// itself. Those with a table inherit only its limits and quotas.
     pub fn guest_policy(&self) -> &GuestPolicy {
         &self.guest_policy
     }
@@ -127,6 +129,18 @@ impl Config {
     #[must_use]
     pub fn similar_guest(&self, name: &str) -> Option<&str> {
         explain::most_similar(name, self.guests.keys().map(String::as_str))
+    }
+
+    /// Whether it names a store, even `memory:`. Without one, each process has its own entries.
+    #[must_use]
+    pub fn has_store(&self) -> bool {
+        self.store.is_named()
+    }
+
+    /// Whether it names a store for locks alone.
+    #[must_use]
+    pub fn has_lock_store(&self) -> bool {
+        self.lock_store.is_some()
     }
 
     /// Checks the addresses and time-outs of the stores, without a connection and without the environment.

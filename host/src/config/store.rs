@@ -15,17 +15,20 @@ pub(super) struct ConfiguredStore {
     /// The environment variable with the address, if the address is to come from there.
     url_env: Option<String>,
     secrets: Secrets,
+    /// False for the default store in memory.
+    is_named: bool,
 }
 
 impl ConfiguredStore {
     pub(super) fn of(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
-        let secrets = secrets(store, store.url.is_some() || store.url_env.is_some(), resolve)?;
+        let is_named = store.url.is_some() || store.url_env.is_some();
+        let secrets = secrets(store, is_named, resolve)?;
         if store.url.is_some() && store.url_env.is_some() {
             return Err(Refused::Field("url_env", "excludes `url`: keep one of them"));
         }
         let builder = StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(store));
         let builder = store.lazy.into_iter().fold(builder, StoreBuilder::lazy);
-        Ok(Self { builder, url_env: store.url_env.clone(), secrets })
+        Ok(Self { builder, url_env: store.url_env.clone(), secrets, is_named })
     }
 
     pub(super) fn of_locks(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
@@ -43,18 +46,22 @@ impl ConfiguredStore {
     pub(super) fn at(self, address: String) -> Self {
         let is_meant = match &self.url_env {
             Some(variable) => std::env::var(variable).is_ok_and(|own| own.trim() == address.trim()),
-            // A store in memory, as in the sample, takes no password. So that is meant for an address from elsewhere.
+            // A store in memory takes no password. So that is meant for an address from elsewhere.
             None => self.builder.url().trim_start().starts_with("memory:"),
         };
         let has_login =
             address.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
         let store = if is_meant && !has_login && self.secrets.are_at_hand() { self } else { self.without_own_login() };
-        Self { builder: store.builder.at(address), url_env: None, secrets: store.secrets }
+        Self { builder: store.builder.at(address), url_env: None, secrets: store.secrets, is_named: true }
     }
 
     /// Drops the secrets that belong to the configured address.
     pub(super) fn without_own_login(self) -> Self {
         Self { secrets: if self.secrets.of_named_store { Secrets::default() } else { self.secrets }, ..self }
+    }
+
+    pub(super) fn is_named(&self) -> bool {
+        self.is_named
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {
@@ -82,7 +89,7 @@ impl ConfiguredStore {
 
 impl Default for ConfiguredStore {
     fn default() -> Self {
-        Self { builder: StoreBuilder::new("memory:"), url_env: None, secrets: Secrets::default() }
+        Self { builder: StoreBuilder::new("memory:"), url_env: None, secrets: Secrets::default(), is_named: false }
     }
 }
 

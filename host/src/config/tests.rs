@@ -421,6 +421,104 @@ async fn config_guests_keep_their_prefixes_as_tenants_and_share_only_those_that_
     }
 }
 
+/// A file whose guests `a`, `b` and so on have these settings.
+fn with_guests(head: &str, tables: &[&str]) -> String {
+    let tables =
+        ('a'..).zip(tables).map(|(name, table)| format!("[guests.{name}]\ncomponent = 'a'\n{}\n", table.replace("; ", "\n")));
+    format!("version = 1\n{head}\n{}", tables.collect::<Vec<_>>().concat())
+}
+
+#[test]
+fn config_guests_share_data_only_if_both_ask_for_it() {
+    let (shared, north) = ("caches = ['*']; shared_prefix = true", "caches = ['*']; prefix = 'north:'");
+    for (tables, told) in [
+        (&["caches = ['*']", "caches = ['*']"] as &[_], "line 3: `guests.a.prefix` is missing"),
+        (&[north, "locks = ['*']"], "`guests.b.prefix` is missing"),
+        (&[north, north], "line 6: `guests.a.prefix` overlaps \"north:\""),
+        (&[north, "locks = ['x']; prefix = 'north'", "prefix = 'north-'"], "`guests.b.prefix` overlaps \"north:\""),
+        (&[shared, shared, north], "the guest \"c\""),
+    ] {
+        let why = refusal(&with_guests("", tables));
+        assert!(why.contains(told) && why.contains("give each a `prefix`") && why.contains("`shared_prefix = true`"), "{why}");
+    }
+    for tables in [&["caches = ['*']"] as &[_], &["caches = ['*']", "locks = []"], &[north, ""], &[shared, shared]] {
+        let config = Config::parse(&with_guests("", tables)).unwrap();
+        assert_eq!(config.guests().last().unwrap().policy().prefix, "", "no key moves");
+    }
+    let alone = Config::parse(&with_guests("", &["prefix = 'a:'; shared_prefix = true"])).unwrap();
+    assert!(alone.guest("a").unwrap().policy().shared_prefix, "a reload can add a guest that shares it");
+    assert!(refusal("version = 1\nguest.shared_prefix = true").contains("is for a guest with a name"));
+}
+
+#[test]
+fn config_guest_cannot_reach_the_http_cache_of_another() {
+    let route = "http.route = [{ guest = 'a', cache = 'pages' }]";
+    for table in ["caches = ['*']", "locks = ['*']; prefix = 'cache:pages:'"] {
+        assert!(refusal(&with_guests(route, &["", table])).contains("the HTTP cache of the guest \"a\""));
+        Config::parse(&with_guests(route, &[table, ""])).unwrap();
+        Config::parse(&with_guests(route, &["", &format!("{table}; shared_prefix = true")])).unwrap();
+    }
+}
+
+#[test]
+fn config_token_opens_only_one_guest() {
+    let why = refusal(&with_guests("", &["token = \"old\\ns3cret\"", "token = 'other'", "token = ' s3cret'"]));
+    assert!(why.contains("`guests.c.token` also opens the guest \"a\"") && !why.contains("s3cret"), "{why}");
+    let missing = "token.file = 'missing'";
+    Config::parse(&with_guests("", &["token = \"twice\\ntwice\"", "token = 'other'", missing, missing])).unwrap();
+}
+
+#[test]
+fn config_guest_inherits_limits_and_quotas_and_nothing_else() {
+    let limits = "deadline = '2s'; processor_time = '1s'; disconnect_grace = '3s'; memory = 1; table = 2; call_bytes = 3; resources = 4; \
+                  calls = 5; bytes = 6; output = 7; write_bytes = 8; lock_names = 9; max_lease = '4s'; min_retry = '5s'; \
+                  quotas = { write_bytes = '1/s', requests = '2/s', requests_at_once = 3, processor_time = '4s/h', cores = 5, \
+                  memory = '6MiB', calls = 7, wait = '8s' }";
+    let rights = "locks = ['*']; lock_classes = ['*']; caches = ['*']; allow = ['a:1']; env.A = 'a'; config.a = 'a'; reuse = 9; \
+                  directory = [{ host = '.', guest = '/' }]";
+    let own = "deadline = 'none'; memory = 11; quotas = { cores = 'none', calls = 12 }";
+    let config = Config::parse(&with_guests(&format!("[guest]\n{limits}\n{rights}").replace("; ", "\n"), &["", own])).unwrap();
+    let stated = Config::parse(&with_guests("", &[limits])).unwrap();
+    let (stated, changed) = (stated.guest("a").unwrap().policy(), config.guest("b").unwrap().policy());
+    assert_eq!(config.guest("a").unwrap().policy(), stated);
+    assert_eq!(changed.get_call_limits(), stated.get_call_limits().deadline(None).memory(11));
+    assert_eq!(
+        changed.tenant_quotas,
+        crate::runtime::TenantQuotas { cores: None, calls: Some(12), ..stated.tenant_quotas.clone() }
+    );
+}
+
+#[test]
+#[cfg(feature = "encryption")]
+fn config_refuses_keys_that_a_guest_would_ignore() {
+    let keys = "guest.encryption.key_file = 'keys'";
+    let route = format!("{keys}\nhttp.route = [{{ guest = 'a', cache = 'pages' }}]");
+    for (head, table) in [(keys, "caches = ['*']"), (&route, "")] {
+        let why = refusal(&with_guests(head, &[table]));
+        assert!(why.contains("`guests.a.encryption` is missing") && why.contains("`encryption = \"none\"`"), "{why}");
+    }
+    for (head, table, has_keys) in [
+        (keys, "locks = ['*']", false),
+        (keys, "caches = ['*']; encryption = 'none'", false),
+        (keys, "caches = ['*']; encryption.key_file = 'own'", true),
+        (&format!("{keys}\ncache.encryption.key_file = 'all'"), "caches = ['*']", false),
+    ] {
+        let config = Config::parse(&with_guests(head, &[table])).unwrap();
+        assert_eq!(config.guest("a").unwrap().policy().keyring.is_some(), has_keys);
+    }
+}
+
+#[test]
+fn config_names_a_store_only_if_somebody_has_chosen_it() {
+    let sample = Config::parse(Config::sample()).unwrap();
+    assert!(!sample.has_store() && !sample.has_lock_store() && sample.with_store("memory:").has_store());
+    assert!(
+        ["url = 'memory:'", "url_env = 'A'"]
+            .iter()
+            .all(|it| Config::parse(&format!("version = 1\nstore.{it}")).unwrap().has_store())
+    );
+}
+
 /// The names that the parser expects in place of a wrong one.
 fn expected(text: &str) -> BTreeSet<String> {
     let why = toml::from_str::<file::File>(text).unwrap_err();
@@ -462,7 +560,7 @@ fn config_schema_has_the_settings_of_the_parser() {
     let of_name = names("/properties/guests/additionalProperties/properties");
     assert_eq!(
         of_name.difference(&unnamed).collect::<Vec<_>>(),
-        ["component", "prefix", "sha256", "token", "world", "world_name"]
+        ["component", "prefix", "sha256", "shared_prefix", "token", "world", "world_name"]
     );
     let described = schema.pointer("/properties/guest/properties/memory").unwrap();
     assert_eq!(

@@ -11,7 +11,7 @@ use crate::error::{Error, Invalid};
 ///
 /// Only their digests are kept and compared, so the time of a comparison says nothing about a token.
 #[derive(Clone, PartialEq, Eq)]
-pub struct BearerTokens(Vec<[u8; 32]>);
+pub struct BearerTokens(pub(super) Vec<[u8; 32]>);
 
 impl BearerTokens {
     /// Reads the tokens in a file.

@@ -84,6 +84,16 @@ impl Names {
         }
     }
 
+    /// Whether it has no name at all.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Self::None => true,
+            Self::All => false,
+            Self::Matching(globs) => globs.is_empty(),
+        }
+    }
+
     /// Whether the set contains all names of another one. In doubt it does not.
     #[doc(hidden)]
     #[must_use]

@@ -17,10 +17,11 @@ struct Reloading {
     folder: tempfile::TempDir,
 }
 
-/// The guest `name` of `app.wasm`, which answers for the host with its name.
+/// The guest `name` of `app.wasm`, which answers for the host with its name. By default its prefix is `NAME:`.
 fn guest(name: &str, settings: &str) -> String {
+    let prefix = if settings.contains("prefix") { String::new() } else { format!("prefix = \"{name}:\"\n") };
     let route = format!("[[http.route]]\nhost = {name:?}\nguest = {name:?}\n");
-    format!("{route}[guests.{name}]\ncomponent = \"app.wasm\"\nlocks = [\"*\"]\ncaches = [\"*\"]\n{settings}\n")
+    format!("{route}[guests.{name}]\ncomponent = \"app.wasm\"\nlocks = [\"*\"]\ncaches = [\"*\"]\n{prefix}{settings}\n")
 }
 
 /// A component whose `/hello` begins with this word of five letters.
@@ -32,13 +33,18 @@ fn build(word: &[u8]) -> Vec<u8> {
 }
 
 impl Reloading {
+    /// Its store is in memory, unless the arguments name another.
     fn start(config: &str, args: &[&str]) -> Self {
+        Self::start_on("memory:", config, args)
+    }
+
+    fn start_on(store: &str, config: &str, args: &[&str]) -> Self {
         let (folder, metrics) = (tempfile::tempdir().unwrap(), free_port());
         fs::write(folder.path().join("app.wasm"), build(b"hello")).unwrap();
         fs::write(folder.path().join("bellwether.toml"), format!("version = 1\n{config}")).unwrap();
         let mut command = bellwether(&["serve", "--listen", "127.0.0.1:0", "--config", "bellwether.toml", "--metrics"]);
         // Otherwise the allocator takes and returns memory in steps that would hide a leak.
-        command.env("MIMALLOC_ALLOW_THP", "0").env("MIMALLOC_PURGE_DELAY", "0");
+        command.env("MIMALLOC_ALLOW_THP", "0").env("MIMALLOC_PURGE_DELAY", "0").env("BELLWETHER_STORE", store);
         let mut child = command.arg(format!("127.0.0.1:{metrics}")).args(args).current_dir(&folder).spawn().unwrap();
         let (lines, (sender, notes)) = (BufReader::new(child.stderr.take().unwrap()).lines(), channel());
         std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
@@ -104,7 +110,7 @@ impl Reloading {
 
 #[test]
 fn reload_applies_routes_guests_and_quotas_and_keeps_what_is_unchanged() {
-    let same = guest("same", "reuse = 100\nprefix = \"same:\"") + "[guest]\nmemory = \"1MiB\"\n";
+    let same = guest("same", "reuse = 100\nprefix = \"same:\"") + "[guest]\nmemory = \"100MiB\"\n";
     let server = Reloading::start(&(same.clone() + &guest("limited", "") + &guest("gone", "")), &[]);
     assert_eq!([server.served("same"), server.get("limited", "/count/a"), server.get("new", "/hello")], ["1", "1", "404"]);
     server.write("next.wasm", build(b"howdy"));
@@ -118,7 +124,7 @@ fn reload_applies_routes_guests_and_quotas_and_keeps_what_is_unchanged() {
     let notes = server.try_reload_keeping("same", &(same + &limited + &guest("gone", "") + alias));
     assert!(notes.ends_with("new or changed: the guest gone, the guest limited\n") && !notes.contains("restart"), "{notes}");
     let next = (server.served("same").parse::<u64>().unwrap() + 1).to_string();
-    assert_eq!([server.served("alias"), server.get("gone", "/count/a")], [next.as_str(), "2"]);
+    assert_eq!([server.served("alias"), server.get("gone", "/count/a")], [next.as_str(), "1"]);
     assert!(server.get("limited", "/config/word").starts_with("Some(\"a\")"));
     let mut nap = TcpStream::connect(&server.serving.address).unwrap();
     until("no request is handled", || metric(server.metrics, "bellwether_guests_running") == 0);
@@ -225,8 +231,9 @@ fn reload_that_fails_changes_nothing() {
         (of("stage.wasm"), "stage.wasm"),
         (guest("z", "prefix = \"z:\"\nmemory = \"64KiB\""), "the guest z: invalid: the component \"app.wasm\" does not start"),
         (guest("z", "prefix = \"z:\"\ndirectory = [{ host = \"missing\", guest = \"/\" }]"), "no directory"),
-        (guest("z", "prefix = \"a:z:\""), "`guests.a.prefix` needs a restart"),
-        (guest("z", ""), "give that guest a prefix of its own"),
+        (guest("z", "prefix = \"a:z:\""), "`guests.a.prefix` overlaps"),
+        (guest("z", "prefix = ''"), "`guests.z.prefix` is missing"),
+        (guest("z", "prefix = ''").replace("[\"*\"]", "[]"), "give that guest a prefix of its own"),
         ("[[stage]]\nname = \"text\"\nfile = \"text.wasm\"".to_owned(), "text"),
     ];
     let faults = faults.map(|(fault, told)| (valid.clone() + &fault, told));

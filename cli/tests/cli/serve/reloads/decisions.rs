@@ -9,14 +9,27 @@ use super::*;
 
 impl Reloading {
     fn run_beside(&self, args: &[&str]) -> crate::support::Ended {
-        finish(bellwether(args).args(["--config", "bellwether.toml"]).current_dir(&self.folder).spawn().unwrap())
+        self.run_on("memory:", args)
+    }
+
+    fn run_on(&self, store: &str, args: &[&str]) -> crate::support::Ended {
+        let mut command = bellwether(args);
+        finish(
+            command
+                .args(["--config", "bellwether.toml"])
+                .env("BELLWETHER_STORE", store)
+                .current_dir(&self.folder)
+                .spawn()
+                .unwrap(),
+        )
     }
 }
 
 #[test]
 fn check_start_and_reload_refuse_the_same_files() {
-    let (valid, whole) = (guest("a", ""), build(b"hello"));
-    let server = Reloading::start(&valid, &[]);
+    // Without grants it needs no store. One from the environment would hide the faults of the file's store.
+    let (valid, whole) = (guest("a", "").replace("[\"*\"]", "[]"), build(b"hello"));
+    let server = Reloading::start_on("", &valid, &[]);
     server.run_beside(&["config", "check", "--serve"]).ok();
     server.write("half.wasm", &whole[..whole.len() / 2]);
     server.write("empty.wasm", wat::parse_str("(component)").unwrap());
@@ -25,6 +38,9 @@ fn check_start_and_reload_refuse_the_same_files() {
         (valid.replace("app.wasm", "empty.wasm"), "empty.wasm"),
         (guest("a", "memory = '64KiB'"), "does not start"),
         (String::new(), "nothing to serve"),
+        (guest("a", "") + &guest("b", "prefix = 'a:'"), "`shared_prefix = true`"),
+        (guest("a", "token = 'secret'") + &guest("b", "token = 'secret'"), "also opens"),
+        (format!("guest.encryption.key_file = 'keys'\n{}", guest("a", "")), "`guests.a.encryption` is missing"),
         // A reload does not apply these settings, and the next start would fail.
         (format!("cache.serializer = 'yaml'\n{valid}"), "yaml"),
         (format!("store.url = 'redis://ann:secret@127.0.0.1:1?colour=red'\n{valid}"), "colour"),
@@ -38,7 +54,7 @@ fn check_start_and_reload_refuse_the_same_files() {
             complaint.contains(told) && complaint.contains("bellwether.toml") && !complaint.contains("secret"),
             "{complaint}"
         );
-        let start = server.run_beside(&["serve", "--listen", "127.0.0.1:0"]);
+        let start = server.run_on("", &["serve", "--listen", "127.0.0.1:0"]);
         assert!(start.status != 0 && start.stderr.contains(told), "{start:?}");
     }
     server.write("bellwether.toml", format!("version = 1\n{valid}[guests.job]\ncomponent = 'half.wasm'"));
@@ -46,6 +62,43 @@ fn check_start_and_reload_refuse_the_same_files() {
     assert!(server.run_beside(&["config", "check"]).failed(78).contains("the guest job"));
     server.write("bellwether.toml", "version = 1\nstore.url = 'mysql://localhost'");
     server.run_beside(&["config", "check", "--store", "memory:"]).failed(78);
+}
+
+#[test]
+fn serve_has_to_be_told_its_store_for_locks_and_caches() {
+    let granted = guest("a", "");
+    let [only_locks, only_caches] = ["caches", "locks"].map(|other| granted.replace(&format!("{other} = [\"*\"]"), ""));
+    let nothing = granted.replace("[\"*\"]", "[]");
+    let server = Reloading::start_on("", &nothing, &[]);
+    for (config, what) in [
+        (only_locks.clone(), "own locks"),
+        (format!("lock_store.url = 'memory:'\n{only_caches}"), "own caches"),
+        (nothing.replace("guest = ", "cache = 'pages'\nguest = "), "own HTTP cache"),
+    ] {
+        let (notes, warned) = (server.try_reload(&config), server.run_on("", &["config", "check"]));
+        assert!(notes.contains("nothing has changed") && notes.contains(what), "{notes}");
+        assert!(warned.status == 0 && warned.stderr.contains(what), "{warned:?}");
+        for args in [["config", "check", "--serve"], ["serve", "--listen", "127.0.0.1:0"]] {
+            let why = server.run_on("", &args).failed(78);
+            assert!(why.contains(what) && why.contains("`memory:`"), "{why}");
+        }
+        server.run_beside(&["config", "check", "--serve"]).ok();
+    }
+    server.write("bellwether.toml", format!("version = 1\n{granted}"));
+    assert!(server.run_on("", &["serve", "a", "--listen", "127.0.0.1:0"]).failed(78).contains("no store is named"));
+    for named in [format!("store.url = 'memory:'\n{granted}"), format!("lock_store.url = 'memory:'\n{only_locks}")] {
+        let notes = server.try_reload(&named);
+        assert!(notes.contains("nothing has changed") && notes.contains("need a restart"), "{notes}");
+        server.run_on("", &["config", "check", "--serve"]).ok();
+    }
+    let told = Reloading::start_on("", &format!("store.url = 'memory:'\n{granted}"), &[]);
+    assert!(told.try_reload(&granted).contains("no store is named"), "the next start would fail");
+}
+
+#[test]
+fn file_needs_a_store_only_beyond_loopback() {
+    let server = Reloading::start_on("", "guest.locks = ['*']", &["app.wasm"]);
+    assert!(server.run_on("", &["serve", "app.wasm", "--listen", "0.0.0.0:0"]).failed(78).contains("no store is named"));
 }
 
 #[test]
@@ -82,9 +135,10 @@ fn reload_pulls_guests_and_stages_from_a_new_registry() {
 fn serve_needs_its_store_at_the_start_only_with_lazy_false() {
     for table in ["store", "lock_store"] {
         let config = format!("{table}.url = 'redis://127.0.0.1:{}'\n{}", free_port(), guest("a", ""));
-        let server = Reloading::start(&config, &[]);
+        let store = if table == "store" { "" } else { "memory:" };
+        let server = Reloading::start_on(store, &config, &[]);
         server.write("bellwether.toml", format!("version = 1\n{table}.lazy = false\n{config}"));
-        assert!(server.run_beside(&["serve", "--listen", "127.0.0.1:0"]).failed(69).contains("`lazy = false`"));
+        assert!(server.run_on(store, &["serve", "--listen", "127.0.0.1:0"]).failed(69).contains("`lazy = false`"));
     }
 }
 
@@ -174,11 +228,10 @@ const VALUES: &[(&str, &str)] = &[
     ("7", "calls reuse cores requests_at_once concurrency instances jitter refresh_ahead max_batch capacity count tenants"),
     ("77777", "lock_names resources table"),
     ("true", "network write near fresh shared lazy plain_http trap_unknown_imports optional_compression fill_in_background"),
-    ("true", "maps wide_arithmetic allow_anonymous plugin"),
+    ("true", "maps wide_arithmetic allow_anonymous plugin shared_prefix"),
     ("false", "cache_status client_refresh compute_without_store replace_unreadable"),
     ("'b'", "cache guest host name format holder prefix user sentinel_user version directory url_env"),
-    ("'b'", "password_env password_file sentinel_password_env sentinel_password_file key_file key_env token world world_name"),
-    ("'read'", "plain_entries"),
+    ("'b'", "password_env password_file sentinel_password_env sentinel_password_file token world world_name"),
     ("['b:']", "caches locks lock_classes ignore_parameters in_metrics password_command sentinel_password_command key_prefixes"),
     ("[]", "pin reads_compressors reads_serializers"),
     ("'none'", "compressor encryption envelope identity serializer"),
@@ -205,6 +258,7 @@ fn edit(config: &mut toml::Table, setting: &str) {
         ("quotas", "write_bytes") => "'7MiB/1h'",
         ("directory", "guest") => "'/b'",
         ("code", "cache") => "true",
+        ("guest" | "guests", "encryption") => "{ key_env = 'B' }",
         _ => VALUES.iter().find(|(_, fields)| fields.split(' ').any(|it| it == field)).expect(setting).0,
     };
     let beside = match (table_name, field) {
@@ -212,7 +266,6 @@ fn edit(config: &mut toml::Table, setting: &str) {
         ("registries", "user") => "password_env = 'B'",
         ("registries", "password_env" | "password_file") => "user = 'b'",
         (_, "world_name") => "world = 'b'",
-        (_, "plain_entries") => "key_env = 'B'",
         ("rate", _) => "count = 1\nperiod = '1s'",
         (_, "key_prefixes" | "optional_compression") => "envelope = 'none'\nidentity = 'none'",
         (_, "stale_if_error" | "refresh_ahead") => "herd = { timeout = '1m', extend_timeout = '1s' }",
@@ -247,7 +300,7 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
     settings.sort_by_key(|setting| (setting.starts_with("stage."), setting == "stage.name"));
     let mut unnoticed = Vec::new();
     for setting in &settings {
-        let guests = guest("a", directory) + "[guests.b]\ncomponent = 'app.wasm'\n";
+        let guests = guest("a", directory) + "[guests.b]\ncomponent = 'app.wasm'\nprefix = 'other:'\n";
         let (server, base, applied) = match setting.split('.').next().unwrap() {
             "guest" => (&unnamed, format!("[guest]\nquotas.calls = 1\n{directory}"), Some("changed: the guest app.wasm")),
             "guests" => (&named, guests, Some("changed: the guest a")),
@@ -264,11 +317,11 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
         let notes = server.try_reload(&config.to_string());
         let restart = notes.lines().find_map(|line| line.strip_prefix("bellwether: these settings need a restart: "));
         let is_noticed = match (setting.as_str(), applied) {
-            ("guests.a.prefix", _) => notes.contains("`guests.a.prefix` needs a restart"),
+            ("guests.a.prefix" | "guests.a.shared_prefix", _) => notes.contains("`guests.a.prefix` needs a restart"),
             // A handler is no plugin, and the file of the world is missing.
             ("http.route.plugin", _) => notes.contains("is no plugin"),
             ("guests.a.world" | "guests.a.world_name", _) => notes.contains("`guests.a.world`"),
-            _ if setting.contains(".encryption.") => notes.contains(".encryption` needs a restart"),
+            ("guest.encryption" | "guests.a.encryption", _) => notes.contains(".encryption` needs a restart"),
             ("guests.a.sha256" | "stage.sha256", _) => notes.contains("has the sha256"),
             ("stage.settings", _) => notes.contains("nothing has changed") && notes.contains("settings"),
             ("stage.shared", _) => restart == Some("stage.a.shared"),

@@ -222,7 +222,7 @@ fn plugin_without_a_token_is_closed_to_web_pages_and_other_machines() {
     assert!(run(&["serve", file.to_str().unwrap(), "--listen", "0.0.0.0:0"]).failed(78).contains("--allow-anonymous"));
     fs::copy(file, folder.path().join("a.wasm")).unwrap();
     for (setting, status) in [("", 78), ("allow_anonymous = true", 0)] {
-        let config = format!("version = 1\n[http]\nlisten = '0.0.0.0:80'\n{setting}\n{}", plugin("a", ""));
+        let config = format!("version = 1\nstore.url = 'memory:'\n[http]\nlisten = '0.0.0.0:80'\n{setting}\n{}", plugin("a", ""));
         fs::write(folder.path().join("c.toml"), config).unwrap();
         let check = bellwether(&["config", "check", "--config", "c.toml"]).current_dir(&folder).output().unwrap();
         assert_eq!(check.status.code(), Some(status), "{check:?}");
