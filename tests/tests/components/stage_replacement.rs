@@ -155,6 +155,85 @@ async fn stage_stays_as_it_is_if_the_new_build_cannot_replace_it() {
     }
 }
 
+/// A serializer with a schema of texts of three letters. It stores the CBOR, and reads it with this change of the byte at `$at`.
+fn schema(change: &str) -> Wasm {
+    let text = format!(
+        r#"(component
+            (core module $m
+                (memory (export "memory") 1)
+                (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 16))
+                (func $write (export "write") (param $at i32) (param $length i32) (result i32)
+                    (i32.store (i32.const 0) (i32.ne (i32.load8_u (local.get $at)) (i32.const 0x63)))
+                    (i32.store (i32.const 4) (local.get $at))
+                    (i32.store (i32.const 8) (select (i32.const 0) (local.get $length) (i32.load (i32.const 0))))
+                    (i32.const 0))
+                (func (export "read") (param $at i32) (param $length i32) (result i32)
+                    {change}
+                    (call $write (local.get $at) (local.get $length))))
+            (core instance $i (instantiate $m))
+            (type $run (func (param "value" (list u8)) (result (result (list u8) (error string)))))
+            (func $write (type $run)
+                (canon lift (core func $i "write") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
+            (func $read (type $run)
+                (canon lift (core func $i "read") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
+            (instance (export "bellwether:core/serializer@1.3.0") (export "serialize" (func $write)) (export "deserialize" (func $read))))"#
+    );
+    Wasm::named("schema", wat::parse_str(text).unwrap())
+}
+
+#[tokio::test]
+async fn build_that_loses_or_changes_entries_replaces_no_stage() {
+    let options = || StageOptions::default().format("1").by_default(true);
+    let runtime = builder().stage_with("mine", schema(""), options()).build().await.unwrap();
+    let tenant = runtime.tenant("shop", bellwether::GuestPolicy::default()).unwrap();
+    tenant.add_stage("own", schema(""), options()).await.unwrap();
+    let caches = [runtime.caches(), tenant.caches()].map(|caches| caches.cache("orders").open().unwrap());
+    for cache in &caches {
+        cache.set("a", "mug", None).await.unwrap();
+    }
+    // The build after this one is tried with the same values.
+    runtime.replace_stage("mine", schema("nop")).await.unwrap();
+    for (change, told) in [
+        ("(i32.store8 (local.get $at) (i32.const 0))", "cannot read what the present build has written"),
+        ("unreachable", "cannot read what the present build has written"),
+        ("(i32.store8 offset=1 (local.get $at) (i32.const 115))", "reads other values"),
+    ] {
+        for refused in [
+            runtime.replace_stage("mine", schema(change)).await,
+            runtime.replace_stage_and_format("mine", schema(change), "1").await,
+            runtime.prepare_stages(&builder().stage_with("mine", schema(change), options())).await.map(drop),
+            tenant.replace_stage("own", schema(change), options()).await,
+        ] {
+            let why = refused.unwrap_err().to_string();
+            assert!(why.contains(told) && why.contains("another `format`") && !why.contains("mug"), "{why}");
+        }
+    }
+    for cache in &caches {
+        assert_eq!(cache.get::<String>("a").await.unwrap().unwrap(), "mug");
+    }
+    runtime.replace_stage_and_format("mine", schema("unreachable"), "2").await.unwrap();
+}
+
+#[tokio::test]
+async fn build_without_a_format_is_told_how_to_keep_the_entries() {
+    let runtime = builder().stage_with("mine", schema("nop"), StageOptions::default().by_default(true)).build().await.unwrap();
+    runtime.replace_stage("mine", schema("")).await.unwrap();
+    let cache = runtime.caches().cache("orders").open().unwrap();
+    cache.set("a", "mug", None).await.unwrap();
+    let why = runtime.replace_stage("mine", schema("nop")).await.unwrap_err().to_string();
+    let format = why.split_once("`format = \"").and_then(|(_, rest)| rest.split_once('"')).expect(&why).0;
+    runtime.replace_stage_and_format("mine", schema("nop"), format).await.unwrap();
+    assert_eq!(cache.get::<String>("a").await.unwrap().unwrap(), "mug");
+}
+
+#[tokio::test]
+async fn stage_that_this_process_has_not_used_is_tried_with_fixed_values() {
+    let stage = StageOptions::default().format("1");
+    let runtime = builder().stage_with("mine", compiled("example-msgpack"), stage).build().await.unwrap();
+    let why = runtime.replace_stage("mine", schema("")).await.unwrap_err().to_string();
+    assert!(why.contains("cannot read"), "{why}");
+}
+
 /// Writes and reads entries with eight tasks while `replace` does its work. Returns how many calls there were.
 async fn under_load<E>(cache: &Cache, value: &'static [u8], replace: impl Future<Output = E>) -> (u64, E) {
     let (stop, calls) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));

@@ -78,10 +78,13 @@ impl LoadedStages {
     async fn replace(&self, loader: &Loader, name: &str, source: ComponentSource, format: Option<String>) -> Result<(), Error> {
         let _replacing = self.0.replacing.lock().await;
         let at = position(&self.stages(), name, "replaced")?;
-        let mut options = self.stages()[at].options.clone();
+        let present = self.stages()[at].clone();
+        let mut options = present.options.clone();
         options.format = format.or(options.format);
         let new = Box::pin(self.load_one(loader, &self.0.turns, Stage { name: name.to_owned(), source, options }, None)).await?;
-        self.stages()[at].replace(new)
+        present.check_replacement(&new, &self.0.turns).await?;
+        self.stages()[at].replace(new);
+        Ok(())
     }
 
     fn digest(&self, name: &str) -> Option<ComponentDigest> {
@@ -136,10 +139,15 @@ impl LoadedStages {
 }
 
 impl LoadedStage {
-    fn replace(&mut self, new: Self) -> Result<(), Error> {
-        self.component.replace(&new.component)?;
+    async fn check_replacement(&self, new: &Self, turns: &OwnTurns) -> Result<(), Error> {
+        let (present, new) = (self.component.clone(), new.component.clone());
+        turns.work(move || present.check_replacement(&new)).await
+    }
+
+    /// Takes a build that has passed [`LoadedStage::check_replacement`].
+    fn replace(&mut self, new: Self) {
+        self.component.replace_checked(&new.component);
         self.options = new.options;
-        Ok(())
     }
 }
 
@@ -182,11 +190,11 @@ fn position(stages: &[LoadedStage], name: &str, changed: &str) -> Result<usize, 
 
 impl Runtime {
     /// Replaces a stage that is a component by another build, while guests and caches use it. Nothing changes if the new build cannot be loaded,
-    /// or lacks a stage that the old one has.
+    /// lacks a stage that the old one has, or [would lose or change entries](StageComponent::replace).
     ///
     /// Each operation of a cache uses one build: those that have begun the old one, and later ones the new one. The old build is dropped with the
     /// last operation that uses it. The stage keeps its limits, its settings and [the name of its format](StageOptions::format), by which the new build
-    /// reads the entries of the old one. Without such a name, it reports them as `corrupt`.
+    /// reads the entries of the old one. Without such a name, another build is refused once the stage has entries.
     ///
     /// ```no_run
     /// # async fn example(runtime: bellwether::Runtime) -> Result<(), bellwether::Error> {

@@ -59,8 +59,7 @@ impl Runtime {
             match former {
                 None => added.push(new),
                 Some((at, former)) => {
-                    // A copy with another format shares no build with the caches, so this only tries the replacement.
-                    former.component.format("trial").replace(&new.component)?;
+                    former.check_replacement(&new, turns).await?;
                     replacements.push((at, new));
                 }
             }
@@ -84,7 +83,7 @@ impl PreparedStages {
         let mut stages = runtime.stages.stages();
         for (at, new) in self.replacements {
             // It was tried, and no other change has come between.
-            let _ = stages[at].replace(new);
+            stages[at].replace(new);
         }
         if self.added.is_empty() {
             return;

@@ -41,19 +41,25 @@ impl Tenant {
     /// get the new build, limits, settings and format, and keep their choice of stages.
     ///
     /// # Errors
-    /// [`Invalid::Component`] if it has no such stage, or the new build lacks a kind of stage that the old one has. Otherwise as
-    /// [`Tenant::add_stage`]. Nothing changes then.
+    /// [`Invalid::Component`] if it has no such stage, or the new build lacks a kind of stage that the old one has, or would lose
+    /// or change entries. Otherwise as [`Tenant::add_stage`]. Nothing changes then.
     pub async fn replace_stage(&self, name: &str, wasm: impl Into<ComponentSource>, options: StageOptions) -> Result<(), Error> {
         let stages = &self.state.stages;
         let _in_order = stages.replacing.lock().await;
-        stages.with_own(|own| position(&own.stages, name, "replaced").map(drop))?;
+        let present = stages.with_own(|own| Ok(own.stages[position(&own.stages, name, "replaced")?].clone()))?;
         let new = self.load_stage(name, wasm.into(), options).await?;
+        let check = present.check_replacement(&new, &self.state.loading);
+        self.while_loading(check).await.map_err(|error| name_tenant(error, self.id()))?;
         stages.change(|own| {
             let (at, mut all) = (position(&own.stages, name, "replaced")?, own.stages.clone());
             let mut stage = std::mem::replace(&mut all[at], new.clone());
+            if !stage.component.is_clone_of(&present.component) {
+                let why = "was removed and added again while its new build was loaded: replace it once more".to_owned();
+                return Err(Invalid::Component { name: name.to_owned(), why }.into());
+            }
             // A further kind of stage can be refused, which has to be known before open caches get the build.
             register(own.platform.stages().clone(), &all)?;
-            stage.replace(new)?;
+            stage.replace(new);
             all[at] = stage;
             *own = Own::new(own.platform.clone(), all)?;
             Ok(())
@@ -145,7 +151,7 @@ impl TenantStages {
         self.with_own(work).inspect(|()| self.changes.record())
     }
 
-    fn with_own(&self, work: impl FnOnce(&mut Own) -> Result<(), Error>) -> Result<(), Error> {
+    fn with_own<T>(&self, work: impl FnOnce(&mut Own) -> Result<T, Error>) -> Result<T, Error> {
         let mut own = lock(&self.own);
         // Under the lock, so that no stage is added after `close`.
         self.account.check_open()?;

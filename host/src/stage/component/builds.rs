@@ -17,6 +17,8 @@ use crate::envelope::Digest;
 pub(super) struct Build {
     pub(super) stage: Arc<Blueprint>,
     pub(super) format: Digest,
+    /// `None` if nobody has named the format.
+    pub(super) format_name: Option<String>,
 }
 
 /// The present build of a component, until it is removed. All stages that were taken from one [`super::StageComponent`] share it.

@@ -28,6 +28,9 @@ pub(super) trait Call {
 
     /// Makes the call. The second part of the result says whether the instance can be called again.
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Self::Output, StageFault>, bool);
+
+    /// The value, or the uncompressed bytes, of an entry that this call has written or read.
+    fn sample<'a>(&'a self, output: &'a Self::Output) -> Option<&'a [u8]>;
 }
 
 /// Whose instances a call uses, and who pays for it. The two differ for a shared stage.
@@ -150,6 +153,9 @@ impl Caller {
             }
             called
         });
+        if let Some(sample) = answer.as_ref().ok().and_then(|output| call.sample(output)) {
+            stage.samples.offer(sample);
+        }
         if matches!(answer, Err(StageFault::Deadline(time)) if time != MOVED) && self.pool.slowness.count_deadline() {
             self.log_slowness(stage);
         }

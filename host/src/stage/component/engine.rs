@@ -148,7 +148,7 @@ impl StageEngine {
         Some(StageCode { code, pooled })
     }
 
-    pub(crate) fn target(&self, has_images: bool) -> Target {
+    fn target(&self, has_images: bool) -> Target {
         Target::Stage { has_images, proposals: self.compile_limits.proposals() }
     }
 

@@ -12,6 +12,7 @@ use super::code::Code;
 use super::engine::Shared;
 use super::exports::{Answer, Functions};
 use super::kept::Ticket;
+use super::samples::Samples;
 use super::settings::LoadedSettings;
 use super::state::InstanceState;
 use super::threads::SLOW_TICKS;
@@ -57,6 +58,7 @@ pub(super) struct Blueprint {
     pub(super) peak: AtomicUsize,
     /// Whether an instance has asked for secure random numbers while it wrote a value.
     pub(super) draws_random: AtomicBool,
+    pub(super) samples: Samples,
 }
 
 /// One instance.
@@ -122,6 +124,7 @@ impl Blueprint {
             shared: Arc::clone(shared),
             peak: AtomicUsize::default(),
             draws_random: AtomicBool::default(),
+            samples: Samples::default(),
         }
     }
 

@@ -43,10 +43,12 @@ mod exports;
 mod instance;
 mod kept;
 mod pool;
+mod samples;
 mod sandbox;
 mod settings;
 mod stage_component;
 mod state;
+mod succession;
 mod tenant_pools;
 mod threads;
 

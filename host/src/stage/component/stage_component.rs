@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::builds::{Build, Builds};
 use super::caller::{Call, Caller};
 use super::instance::{Blueprint, Instance};
+use super::succession;
 use super::tenant_pools::TenantPools;
 use crate::account::Account;
 use crate::component_info::ComponentDigest;
@@ -45,7 +46,8 @@ impl std::panic::RefUnwindSafe for StageComponent {}
 impl StageComponent {
     pub(super) fn new(stage: Blueprint, wasm: &[u8], owner: Option<&Arc<Account>>) -> Self {
         let name = stage.name.as_str().into();
-        let build = Arc::new(Build { format: with_settings(Digest::of_code(wasm), &stage), stage: Arc::new(stage) });
+        let format = with_settings(Digest::of_code(wasm), &stage);
+        let build = Arc::new(Build { format, format_name: None, stage: Arc::new(stage) });
         Self { name, builds: Builds::new(Some(build)), pools: TenantPools::new(owner), shared: false }
     }
 
@@ -69,7 +71,7 @@ impl StageComponent {
     pub fn format(mut self, name: &str) -> Self {
         let named = |build: Arc<Build>| {
             let format = Digest::from_text(name).unwrap_or_else(|| with_settings(Digest::of_format(name), &build.stage));
-            Arc::new(Build { stage: Arc::clone(&build.stage), format })
+            Arc::new(Build { stage: Arc::clone(&build.stage), format, format_name: Some(name.to_owned()) })
         };
         self.builds = Builds::new(self.builds.present().map(named));
         self
@@ -78,20 +80,33 @@ impl StageComponent {
     /// Replaces the component by another build, in all stages that were taken from this value, and so in all caches that use them. Operations
     /// that have begun go on with the old build, which is dropped when the last of them ends. The tenants' instances are not taken over.
     ///
-    /// The new build can read the entries of the old one if their format has the same [name](StageComponent::format). An identity should give the
-    /// same names, because entries with other names are not found.
+    /// The new build has to keep the entries, so give both formats the same [name](StageComponent::format). It is tried with some values
+    /// that the old build has stored or read, and an identity with some keys. That blocks the thread. A new name of the format gives the
+    /// entries up, and nothing is tried.
     ///
     /// # Errors
-    /// [`Invalid::Component`] if the new build lacks a stage that the old one has. Nothing is replaced then.
+    /// [`Invalid::Component`] if the new build lacks a stage that the old one has, or would lose or change entries. Nothing is replaced then.
     pub fn replace(&self, build: &Self) -> Result<(), Error> {
+        self.check_replacement(build)?;
+        self.replace_checked(build);
+        Ok(())
+    }
+
+    /// The first half of [`StageComponent::replace`], which changes nothing.
+    pub(crate) fn check_replacement(&self, build: &Self) -> Result<(), Error> {
         if let Some(kind) = self.kinds().find(|kind| !build.has(*kind)) {
             let why =
                 format!("exports no {kind}, which caches may use, so it cannot replace the present build: export it as well");
             return Err(Invalid::Component { name: build.name().to_owned(), why }.into());
         }
+        let builds = self.builds.present().zip(build.builds.present());
+        builds.map_or(Ok(()), |(present, new)| succession::check(&present, &new, self.pools.unnamed.owner.as_ref()))
+    }
+
+    /// The second half, which does not block.
+    pub(crate) fn replace_checked(&self, build: &Self) {
         self.builds.replace(build.builds.present());
         self.pools.forget_slowness();
-        Ok(())
     }
 
     /// The name under which it was loaded.
@@ -134,6 +149,11 @@ impl StageComponent {
     #[must_use]
     pub fn draws_random_numbers(&self) -> bool {
         self.builds.present().is_some_and(|build| build.stage.draws_random.load(Relaxed))
+    }
+
+    /// Whether both stand for the same stage, whichever build it has.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.builds, &other.builds)
     }
 
     /// Refuses all later operations. The code and the instances end with the last one that has begun.
@@ -293,23 +313,23 @@ impl Compressor for Component {
     }
 }
 
-struct Generate<S> {
-    cache: S,
-    key: S,
-    content: Option<Bytes>,
+pub(super) struct Generate<S> {
+    pub(super) cache: S,
+    pub(super) key: S,
+    pub(super) content: Option<Bytes>,
 }
 
-struct Serialize(Bytes);
+pub(super) struct Serialize(pub(super) Bytes);
 
-struct Deserialize(Bytes);
+pub(super) struct Deserialize(pub(super) Bytes);
 
-struct Compress(Bytes);
+pub(super) struct Compress(pub(super) Bytes);
 
-struct Decompress {
-    bytes: Bytes,
-    max_size: u64,
+pub(super) struct Decompress {
+    pub(super) bytes: Bytes,
+    pub(super) max_size: u64,
     /// Whether only the sandbox knows `max_size`.
-    lifts_limit: bool,
+    pub(super) lifts_limit: bool,
 }
 
 fn largest_expansion(compressed: &[u8]) -> u64 {
@@ -323,6 +343,10 @@ fn absent() -> wasmtime::Error {
 
 impl<S: AsRef<str>> Call for Generate<S> {
     type Output = String;
+
+    fn sample<'a>(&'a self, _: &'a String) -> Option<&'a [u8]> {
+        None
+    }
 
     fn input_size(&self) -> usize {
         self.cache.as_ref().len() + self.key.as_ref().len() + self.content.as_ref().map_or(0, Bytes::len)
@@ -339,6 +363,10 @@ impl<S: AsRef<str>> Call for Generate<S> {
 
 impl Call for Serialize {
     type Output = Bytes;
+
+    fn sample<'a>(&'a self, _: &'a Bytes) -> Option<&'a [u8]> {
+        Some(&self.0)
+    }
 
     fn input_size(&self) -> usize {
         self.0.len()
@@ -357,6 +385,10 @@ impl Call for Serialize {
 impl Call for Deserialize {
     type Output = Bytes;
 
+    fn sample<'a>(&'a self, value: &'a Bytes) -> Option<&'a [u8]> {
+        Some(value)
+    }
+
     fn input_size(&self) -> usize {
         self.0.len()
     }
@@ -371,6 +403,10 @@ impl Call for Deserialize {
 
 impl Call for Compress {
     type Output = Option<Bytes>;
+
+    fn sample<'a>(&'a self, compressed: &'a Option<Bytes>) -> Option<&'a [u8]> {
+        compressed.as_ref().map(|_| &*self.0)
+    }
 
     fn input_size(&self) -> usize {
         self.0.len()
@@ -394,6 +430,10 @@ impl Call for Compress {
 
 impl Call for Decompress {
     type Output = Bytes;
+
+    fn sample<'a>(&'a self, plain: &'a Bytes) -> Option<&'a [u8]> {
+        Some(plain)
+    }
 
     fn input_size(&self) -> usize {
         self.bytes.len()
