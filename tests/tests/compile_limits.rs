@@ -16,9 +16,10 @@ use bellwether::runtime::{CodeCache, CompileLimits, StageOptions, Wasm};
 use bellwether::{Error, GuestPolicy, GuestRun, Runtime};
 
 /// The tests, by their names.
-const TESTS: [(&str, fn()); 6] = [
+const TESTS: [(&str, fn()); 7] = [
     ("compilation_that_takes_too_long_is_ended", time_is_limited),
     ("compilation_that_takes_too_much_memory_is_ended", memory_is_limited),
+    ("compilation_is_limited_in_a_program_without_compiler_process", limits_need_no_call),
     ("component_that_is_too_large_is_not_compiled", size_is_limited),
     ("component_within_the_limits_is_compiled", good_guest_runs),
     ("compilation_of_an_interpreter_is_limited", interpreter_is_limited),
@@ -28,8 +29,13 @@ const TESTS: [(&str, fn()); 6] = [
 /// How much longer than its limit a compilation may take on a machine that does much else.
 const DELAY: Duration = Duration::from_secs(30);
 
+/// With this variable, the program is that of an embedder who has left out `compiler_process`.
+const WITHOUT_CALL: &str = "BELLWETHER_TEST_WITHOUT_COMPILER_PROCESS";
+
 fn main() -> ExitCode {
-    if let Some(done) = bellwether::runtime::compiler_process() {
+    if std::env::var_os(WITHOUT_CALL).is_some() {
+        assert!(std::env::args().len() > 1, "a compiler has reached `main`");
+    } else if let Some(done) = bellwether::runtime::compiler_process() {
         return done;
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -57,6 +63,9 @@ fn main() -> ExitCode {
 
 /// Such a test does not even run with `--ignored`, because it would take all memory.
 fn why_ignored(name: &str) -> Option<&'static str> {
+    if !cfg!(target_os = "linux") && name.contains("without_compiler_process") {
+        return Some("only Linux starts a compiler before `main`");
+    }
     (!cfg!(any(target_os = "linux", target_os = "macos")) && name.contains("too_much_memory"))
         .then_some("only Linux and macOS limit the compiler's memory")
 }
@@ -145,6 +154,12 @@ fn memory_is_limited() {
     let time = Duration::from_mins(2);
     let limits = CompileLimits::default().memory(256 << 20).time(time);
     refuse("compilation that takes gigabytes", &hard_to_compile(1, 400, 4000), &limits, "256 MiB of memory", time);
+}
+
+fn limits_need_no_call() {
+    let tests = ["component_within_the_limits", "takes_too_long", "takes_too_much_memory"];
+    let mut program = std::process::Command::new(std::env::current_exe().unwrap());
+    assert!(program.args(tests).env(WITHOUT_CALL, "1").status().unwrap().success());
 }
 
 fn size_is_limited() {

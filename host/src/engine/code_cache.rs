@@ -109,12 +109,13 @@ impl OpenCodeCache {
         self.counts.components_found.load(Relaxed)
     }
 
-    /// Runs the compilation of one component, and tells whether this process has added code meanwhile.
-    pub(super) fn observe<T>(&self, compile: impl FnOnce() -> T) -> (T, bool) {
+    /// Runs the compilation of one component, and tells whether this process has added code meanwhile. Code that another
+    /// process has just compiled `is_new`, and is no hit.
+    pub(super) fn observe<T>(&self, is_new: bool, compile: impl FnOnce() -> T) -> (T, bool) {
         let (hits, misses) = (self.counts.parts_found.load(Relaxed), self.counts.parts_compiled.load(Relaxed));
         let compiled = compile();
         let has_added = self.counts.parts_compiled.load(Relaxed) != misses;
-        if !has_added && self.counts.parts_found.load(Relaxed) != hits {
+        if !is_new && !has_added && self.counts.parts_found.load(Relaxed) != hits {
             self.counts.components_found.fetch_add(1, Relaxed);
         }
         (compiled, has_added)

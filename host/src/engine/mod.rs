@@ -33,7 +33,7 @@ pub(crate) use replaceable::Replaceable;
 pub(crate) use shared_code::SharedCode;
 pub(crate) use threads::check_for_thread;
 pub use trial::{CompileLimits, compiler_process};
-pub(crate) use trial::{compile_within, needs_trial, too_large};
+pub(crate) use trial::{compile_within, too_large};
 
 /// Whether wasmtime refused a copy out of an instance as too large. It has no public type for this error.
 pub(crate) fn out_of_hostcall_fuel(error: &wasmtime::Error) -> bool {

@@ -4,10 +4,12 @@
 //! component that is new to this machine is first compiled by another process, which can be ended. That process puts the code into the code
 //! cache, where this one finds it.
 //!
-//! The other process is this program, if its `main` begins with [`crate::runtime::compiler_process`]. Otherwise a thread compiles: it gets the
-//! same time, but goes on afterwards.
+//! The other process is this program again. It becomes a compiler in [`crate::runtime::compiler_process`], if its `main` begins with that
+//! call. On Linux, any other program becomes one before its `main`. Where neither is possible, a thread compiles: it gets the same time,
+//! but goes on afterwards.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -133,11 +135,29 @@ impl CompileLimits {
     }
 }
 
-/// Whether this program can be started as a compiler.
-static CAN_COMPILE: AtomicBool = AtomicBool::new(false);
+/// Whether this program becomes a compiler in its `main`.
+static COMPILES_IN_MAIN: AtomicBool = AtomicBool::new(false);
+
+/// Whether it can become one before its `main`.
+static COMPILES_BEFORE_MAIN: AtomicBool = AtomicBool::new(false);
+
+// Linux calls the functions of this section before `main`. It is not marked as used, so that a program that loads no components can
+// be linked without the compiler.
+// SAFETY: the section is an array of pointers to such functions.
+#[cfg_attr(target_os = "linux", unsafe(link_section = ".init_array"))]
+static INITIALIZER: extern "C" fn() = before_main;
+
+extern "C" fn before_main() {
+    if std::env::var_os(BEFORE_MAIN).is_some() && program::starts_with(before_main) {
+        // Whatever is wrong with the variables, the program itself must not run a second time.
+        program::exit_at_once(i32::from(run_compiler() != Some(ExitCode::SUCCESS)));
+    }
+    COMPILES_BEFORE_MAIN.store(true, Relaxed);
+}
 
 /// The variables that make a compiler of this program.
 const TARGET: &str = "BELLWETHER_COMPILE_FOR";
+const BEFORE_MAIN: &str = "BELLWETHER_COMPILE_BEFORE_MAIN";
 const CACHE: &str = "BELLWETHER_COMPILE_INTO";
 const MEMORY: &str = "BELLWETHER_COMPILE_MEMORY";
 const MILLISECONDS: &str = "BELLWETHER_COMPILE_MILLISECONDS";
@@ -201,9 +221,8 @@ fn compile(
     let (target, code_cache) = (compiler.target, compiler.cache());
     let known = KnownComponent::of(digest, target, code_cache);
     let is_known = known.as_ref().is_some_and(KnownComponent::is_known);
-    let has_trial = !is_known && CAN_COMPILE.load(Relaxed);
+    let has_trial = !is_known && try_in_process(name, wasm, target, code_cache, limits, &compiler.parts_in_use())?;
     if has_trial {
-        try_in_process(name, wasm, target, code_cache, limits, &compiler.parts_in_use())?;
         known.iter().for_each(KnownComponent::record);
     }
     let (compiler, splitting) = (compiler.clone(), splitting(limits.share_interpreters));
@@ -217,7 +236,7 @@ fn compile(
         compile(wasm)
     };
     let Some(cache) = code_cache else { return compile_here() };
-    let (component, has_added) = cache.observe(compile_here);
+    let (component, has_added) = cache.observe(has_trial, compile_here);
     if has_trial || has_added {
         cache.shrink_to(limits.cache_size);
     }
@@ -260,12 +279,6 @@ fn compile_on_thread<T: Send + 'static>(
     compiled.map_err(|_| too_slow(limits.time))
 }
 
-/// Whether another process compiles a component first, because it is new to this machine.
-pub(crate) fn needs_trial(wasm: &[u8], target: Target, code_cache: Option<&OpenCodeCache>) -> bool {
-    CAN_COMPILE.load(Relaxed)
-        && !KnownComponent::of(ComponentDigest::of(wasm), target, code_cache).is_some_and(|known| known.is_known())
-}
-
 /// Tells the user why nothing happens. Each compilation is mentioned once at most.
 fn mention(name: &str) {
     tracing::warn!(component = name, "compiling it, which takes a while");
@@ -291,7 +304,7 @@ impl MentionIfLong {
     }
 }
 
-/// Has another process compile a component.
+/// Has another process compile a component. False if this program cannot be a compiler.
 fn try_in_process(
     name: &str,
     wasm: &[u8],
@@ -299,43 +312,37 @@ fn try_in_process(
     code_cache: Option<&OpenCodeCache>,
     limits: &CompileLimits,
     parts_in_use: &[CodeDigest],
-) -> Result<(), String> {
-    let failed = |why: std::io::Error| format!("cannot be compiled, as the compiler does not start: {why}");
-    let mut command = Command::new(program::running_version().map_err(failed)?);
-    command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string());
-    command.env(MILLISECONDS, millis(limits.time).to_string()).env(LOW_PRIORITY, priority::is_wanted_low().to_string());
-    command.env(SHARING, limits.share_interpreters.to_string()).env(PARTS_IN_USE, parts_in_use.len().to_string());
-    command.env(CACHE, code_cache.map(|cache| cache.directory().as_os_str()).unwrap_or_default());
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut compiler = Compiler(command.spawn().map_err(failed)?);
-    let (input, errors) = (compiler.0.stdin.take(), compiler.0.stderr.take());
-    let (sender, receiver) = mpsc::channel();
-    let order = [parts_in_use.as_flattened(), wasm].concat();
-    // The compiler reads everything before it compiles, and closes its standard error when it ends.
-    let talk = move || {
-        let sent = input.map_or(Ok(()), |mut input| input.write_all(&order));
-        let mut text = Vec::new();
-        if let Some(errors) = errors {
-            // What can be read of the error is enough.
-            let _ = errors.take(MAX_ERROR).read_to_end(&mut text);
+) -> Result<bool, String> {
+    let is_in_main = COMPILES_IN_MAIN.load(Relaxed);
+    if !is_in_main && !can_compile_before_main() {
+        return Ok(false);
+    }
+    // A program that has not asked for a process may run where it cannot start one.
+    let not_started = |why: &dyn Display| {
+        if is_in_main {
+            return Err(format!("cannot be compiled, as the compiler does not start: {why}"));
         }
-        // Without a receiver, the compiler was ended.
-        let _ = sender.send((sent, String::from_utf8_lossy(&text).into_owned()));
+        tracing::warn!(component = name, "it is compiled without a limit on memory, as no process starts for that: {why}");
+        Ok(false)
     };
-    std::thread::Builder::new().name("bellwether-compiler".to_owned()).spawn(talk).map_err(failed)?;
+    let (_compiler, receiver) = match start_compiler(wasm, target, code_cache, limits, parts_in_use, is_in_main) {
+        Ok(started) => started,
+        Err(why) => return not_started(&why),
+    };
     // The compiler ends by itself when its time is spent.
     let ended = receiver.recv_timeout(LONG).or_else(|_| {
         mention(name);
         receiver.recv_timeout(limits.time.saturating_mul(PATIENCE).saturating_add(Duration::from_mins(10)))
     });
-    let Ok((_, text)) = ended else {
+    let Ok(text) = ended else {
         return Err(
             "cannot be compiled, as the compiler does not get on: check the machine's load and the cache's disk".to_owned()
         );
     };
     match text.split_once(VERDICT).and_then(|(_, verdict)| verdict.split('\0').next()) {
-        Some("") => Ok(()),
+        Some("") => Ok(true),
         Some(why) => Err(why.trim_end().to_owned()),
+        None if !is_in_main && !text.contains(STARTED) => not_started(&"it has ended at once"),
         None => Err(format!(
             "cannot be compiled with {} MiB of memory: {}, or simplify its largest functions",
             limits.memory >> 20,
@@ -344,11 +351,58 @@ fn try_in_process(
     }
 }
 
+fn can_compile_before_main() -> bool {
+    // This use of the initializer makes the linker keep it.
+    let initializer = *std::hint::black_box(&INITIALIZER);
+    COMPILES_BEFORE_MAIN.load(Relaxed) && program::starts_with(initializer)
+}
+
+/// The receiver gets what the compiler has printed, when it ends.
+fn start_compiler(
+    wasm: &[u8],
+    target: Target,
+    code_cache: Option<&OpenCodeCache>,
+    limits: &CompileLimits,
+    parts_in_use: &[CodeDigest],
+    is_in_main: bool,
+) -> std::io::Result<(Compiler, mpsc::Receiver<String>)> {
+    let mut command = Command::new(program::running_version()?);
+    command.envs((!is_in_main).then_some((BEFORE_MAIN, "true")));
+    command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string());
+    // In a program that has not asked for a process, loads must not starve on a busy machine.
+    let is_low = is_in_main && priority::is_wanted_low();
+    command.env(MILLISECONDS, millis(limits.time).to_string()).env(LOW_PRIORITY, is_low.to_string());
+    command.env(SHARING, limits.share_interpreters.to_string()).env(PARTS_IN_USE, parts_in_use.len().to_string());
+    command.env(CACHE, code_cache.map(|cache| cache.directory().as_os_str()).unwrap_or_default());
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut compiler = Compiler(command.spawn()?);
+    let (input, errors) = (compiler.0.stdin.take(), compiler.0.stderr.take());
+    let (sender, receiver) = mpsc::channel();
+    let order = [parts_in_use.as_flattened(), wasm].concat();
+    // The compiler reads everything before it compiles, and closes its standard error when it ends.
+    let talk = move || {
+        // A compiler that has not read everything says why, or has ended.
+        let _ = input.map(|mut input| input.write_all(&order));
+        let mut text = Vec::new();
+        if let Some(errors) = errors {
+            // What can be read of the error is enough.
+            let _ = errors.take(MAX_ERROR).read_to_end(&mut text);
+        }
+        // Without a receiver, the compiler was ended.
+        let _ = sender.send(String::from_utf8_lossy(&text).into_owned());
+    };
+    std::thread::Builder::new().name("bellwether-compiler".to_owned()).spawn(talk)?;
+    Ok((compiler, receiver))
+}
+
 /// A compiler that is blocked spends no processor time. It is ended after this many times its limit, and ten minutes.
 const PATIENCE: u32 = 10;
 
 /// The most bytes of an error text.
 const MAX_ERROR: u64 = 64 << 10;
+
+/// The compiler prints this first.
+const STARTED: &str = "\0started\0";
 
 /// The compiler prints this, and then its reason if it refuses the component. An exit status is lost in a service that ignores SIGCHLD.
 const VERDICT: &str = "\0verdict:";
@@ -387,13 +441,22 @@ impl Drop for Compiler {
 /// }
 /// ```
 ///
-/// Without it, components are compiled on a thread. If that takes too long, loading fails, but the thread goes on.
+/// On Linux, a program without this call gets such a process too, which compiles before `main`, at the normal priority. That is not
+/// possible on other systems, or from a shared library. Components are then compiled on a thread, whose memory has no limit. If that takes
+/// too long, loading fails, but the thread goes on.
 #[must_use]
 pub fn compiler_process() -> Option<ExitCode> {
-    CAN_COMPILE.store(true, Relaxed);
+    COMPILES_IN_MAIN.store(true, Relaxed);
     // The service may change its directory later. A failure is reported when the compiler is needed.
     let _ = program::path();
+    run_compiler()
+}
+
+/// `None` unless the variables make a compiler of this process.
+fn run_compiler() -> Option<ExitCode> {
     let target = Target::of_text(&std::env::var(TARGET).ok()?)?;
+    // Without a reader, nobody waits for the result.
+    let _ = std::io::stderr().write_all(STARTED.as_bytes());
     let code_cache = cache_of_variable(std::env::var_os(CACHE));
     let memory = std::env::var(MEMORY).ok()?.parse().ok()?;
     let is_low = std::env::var(LOW_PRIORITY).as_deref() != Ok("false");
@@ -427,12 +490,12 @@ fn watch_limits(time: Duration, memory: u64) -> std::io::Result<()> {
         while process_time().unwrap_or_else(|| began.elapsed()) < time {
             if unlimited_memory() > memory {
                 // An end without a verdict stands for a lack of memory.
-                std::process::exit(1)
+                program::exit_at_once(1)
             }
             std::thread::sleep(Duration::from_millis(20));
         }
         print_verdict(&too_slow(time));
-        std::process::exit(1)
+        program::exit_at_once(1)
     };
     std::thread::Builder::new().spawn(watch).map(drop)
 }

@@ -336,7 +336,7 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Sets the limits of the compiler for each guest and stage. Call [`super::compiler_process`] first in `main`, so that they hold.
+    /// Sets the limits of the compiler for each guest and stage. Except on Linux, they need [`super::compiler_process`].
     pub fn compile_limits(mut self, limits: CompileLimits) -> Self {
         self.compile_limits = limits;
         self

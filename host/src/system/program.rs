@@ -22,6 +22,45 @@ pub fn running_version() -> io::Result<PathBuf> {
     if link.exists() { Ok(link) } else { path() }
 }
 
+/// Whether a function is in the file of [`running_version`], and that file runs with the rights of whoever starts it. The function may
+/// then act on variables of the environment before `main`. False in a shared library, and except on Linux.
+pub(crate) fn starts_with(function: extern "C" fn()) -> bool {
+    cfg_select! {
+        target_os = "linux" => {
+            /// The loader lists the program first, and a result other than 0 ends the list.
+            unsafe extern "C" fn in_program(object: *mut libc::dl_phdr_info, _: usize, address: *mut libc::c_void) -> libc::c_int {
+                // SAFETY: the loader passes a valid description.
+                let object = unsafe { &*object };
+                // SAFETY: the description has the address and the number of the object's headers.
+                let headers = unsafe { std::slice::from_raw_parts(object.dlpi_phdr, object.dlpi_phnum.into()) };
+                let Ok(address) = address.addr().try_into() else { return -1 };
+                let mut segments = headers.iter().filter(|header| header.p_type == libc::PT_LOAD).map(|header| {
+                    let start = object.dlpi_addr.wrapping_add(header.p_vaddr);
+                    start..start.saturating_add(header.p_memsz)
+                });
+                if segments.any(|segment| segment.contains(&address)) { 1 } else { -1 }
+            }
+            // SAFETY: `getauxval` has no preconditions, and `in_program` only compares its last argument.
+            unsafe {
+                libc::getauxval(libc::AT_SECURE) == 0 && libc::dl_iterate_phdr(Some(in_program), function as *mut libc::c_void) == 1
+            }
+        }
+        _ => {
+            let _ = function;
+            false
+        }
+    }
+}
+
+/// Ends this process without the exit handlers of its libraries, which may not have been initialized.
+pub(crate) fn exit_at_once(status: i32) -> ! {
+    cfg_select! {
+        // SAFETY: `_exit` has no preconditions.
+        target_os = "linux" => unsafe { libc::_exit(status) },
+        _ => std::process::exit(status),
+    }
+}
+
 /// The file that the kernel was asked to run. The first argument would not do, because the parent can choose it freely.
 fn started_as() -> Option<PathBuf> {
     cfg_select! {

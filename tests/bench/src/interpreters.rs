@@ -19,9 +19,6 @@ use crate::measure::{Figure, in_turn_async};
 use crate::processes::this_program;
 use crate::report::Report;
 
-/// With this variable, this program can be started as a compiler. The other cases compile on a thread.
-pub(crate) const HAS_COMPILER: &str = "BENCH_HAS_COMPILER";
-
 const LANGUAGES: [(&str, &str); 2] = [("python", "≤ 0.1 ×"), ("typescript", "≤ 0.15 ×")];
 
 /// The arguments of the process for one language.
@@ -51,7 +48,7 @@ pub(crate) async fn run(folder: &Path, rounds: usize, report: &mut Report) -> Re
         }
         let mut command = this_program(&["interpreters", language, goal])?;
         command.arg(folder).arg(rounds.to_string()).args(cases.iter().flat_map(|case| ["--case", case]));
-        report.delegate(first, command.env(HAS_COMPILER, "1")).await?;
+        report.delegate(first, &mut command).await?;
     }
     Ok(())
 }

@@ -174,7 +174,7 @@ enum What {
 
 fn main() -> anyhow::Result<ExitCode> {
     #[cfg(feature = "components")]
-    if let Some(done) = std::env::var_os(interpreters::HAS_COMPILER).and_then(|_| bellwether::runtime::compiler_process()) {
+    if let Some(done) = bellwether::runtime::compiler_process() {
         return Ok(done);
     }
     run(Args::parse()).map(|()| ExitCode::SUCCESS)

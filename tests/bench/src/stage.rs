@@ -145,7 +145,10 @@ fn load(options: &StageEngineOptions, wasm: &[u8], rounds: usize) -> anyhow::Res
         let start = Instant::now();
         engine.load("bench", wasm, StageLimits::default())?;
         cached.push(start.elapsed());
-        let engine = StageEngine::new(&StageEngineOptions { code_cache: CodeCache::Off, ..options.clone() })?;
+        // Without a cache, the compiler's process and this one would both compile it.
+        let empty = tempfile::tempdir()?;
+        let code_cache = CodeCache::Directory(empty.path().to_path_buf());
+        let engine = StageEngine::new(&StageEngineOptions { code_cache, ..options.clone() })?;
         let start = Instant::now();
         engine.load("bench", wasm, StageLimits::default())?;
         compiled.push(start.elapsed());

@@ -60,10 +60,6 @@ impl Code {
         self.cache().map_or(0, OpenCodeCache::hits)
     }
 
-    pub(super) fn target(&self) -> Target {
-        self.compiler.target
-    }
-
     pub(crate) fn cache(&self) -> Option<&OpenCodeCache> {
         self.compiler.cache()
     }

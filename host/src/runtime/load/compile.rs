@@ -7,7 +7,7 @@ use super::check::Command;
 use super::code::Code;
 use super::pooled_code::PoolSizes;
 use crate::component_info::{ComponentInfo, ComponentKind};
-use crate::engine::{CompiledComponent, GUEST_STACK, Target, needs_trial};
+use crate::engine::{CompiledComponent, GUEST_STACK, Target};
 use crate::error::{Error, Invalid};
 use crate::runtime::{RuntimeBuilder, Wasm};
 use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits};
@@ -65,7 +65,6 @@ impl Compiler {
         if kind == ComponentKind::Stage {
             return self.compile_stage(&wasm.name(), wasm, StageLimits::default());
         }
-        let is_new = needs_trial(&bytes, self.guests.target(), self.guests.cache());
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
         let code = match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
@@ -76,7 +75,7 @@ impl Compiler {
             None => self.guests.compile(&wasm.name(), &bytes, None)?,
         };
         self.check_kept(&wasm.name(), &code.component)?;
-        let was_cached = !is_new && self.guests.cache_hits() > hits;
+        let was_cached = self.guests.cache_hits() > hits;
         Ok(Compiled { kind, was_cached, took: began.elapsed() })
     }
 
@@ -86,14 +85,13 @@ impl Compiler {
     /// As [`Compiler::compile`].
     pub fn compile_stage(&mut self, name: &str, wasm: impl Into<Wasm>, mut limits: StageLimits) -> Result<Compiled, Error> {
         let bytes = wasm.into().read(self.guests.compile_limits.size)?;
-        let is_new = needs_trial(&bytes, self.stages.target(true), self.guests.cache());
         let (began, hits) = (Instant::now(), self.stages.code_cache_hits());
         // A fresh stage has the same code. It would load it twice, and the second time from the cache.
         limits.fresh = false;
         let code = self.stages.code_for(None, name, &bytes, &limits)?;
         self.check_kept(name, code.component())?;
         self.stages.start(None, name, &bytes, code, limits, None)?;
-        let was_cached = !is_new && self.stages.code_cache_hits() > hits;
+        let was_cached = self.stages.code_cache_hits() > hits;
         Ok(Compiled { kind: ComponentKind::Stage, was_cached, took: began.elapsed() })
     }
 
