@@ -24,7 +24,7 @@ use super::lookup::{Answer, Computation, ResponseStore};
 use super::outliving::Outliving;
 use super::request::Plan;
 use super::status::{CacheStatus, ForwardReason};
-use super::storage::{check_successor, prepare};
+use super::storage::{FOR_COOKIE, check_successor, prepare};
 use super::uri::Target;
 use super::vary::{EntryAddress, Vary};
 use crate::clock::after;
@@ -105,7 +105,7 @@ impl<S> Exchange<S> {
         match self.store.find(&parts, &directives, place, shares).await {
             Answer::Stored(stored) => Ok(self.store.respond(&parts.method, &parts.headers, stored)),
             Answer::Compute(claim) => {
-                let stale = claim.stale.as_ref().filter(|stale| self.store.serves_meanwhile(stale, &directives));
+                let stale = claim.stale_for(&parts.headers).filter(|stale| self.store.serves_meanwhile(stale, &directives));
                 let response = stale.map(|stale| self.store.respond(&parts.method, &parts.headers, stale.clone()));
                 let asked = Asked { has_client: response.is_none(), ..Asked::new(&parts, claim.why, self.store.now()) };
                 let (store, limit) = (Arc::clone(&self.store), claim.vacancy.renewal_limit());
@@ -187,12 +187,13 @@ impl<S> Exchange<S> {
         if claim.stale.is_some() {
             claim.vacancy.limit_stale(claim.serves_for(asked.time));
         }
-        revalidate(request.headers_mut(), claim.stale.as_ref().map(|stale| &stale.head.headers));
-        store.ignored.hide(request.uri_mut());
+        revalidate(request.headers_mut(), claim.stale_for(&asked.headers).map(|stale| &stale.head.headers));
+        store.ignored.hide(&mut request);
         let response = call(handler, request).await;
         let (status, received) = (response.as_ref().ok().map(Response::status), store.now());
         if status.is_none_or(|status| status.is_server_error())
-            && let Some(stale) = claim.stale.clone().filter(|stale| stale.head.replaces_error(&directives, received))
+            && let Some(stale) =
+                claim.stale_for(&asked.headers).filter(|stale| stale.head.replaces_error(&directives, received)).cloned()
         {
             store.give_up(claim, &asked, Vary::Anything, true);
             return Ok(store.respond_to(&asked, stale, asked.status(status, Err("stale-if-error"))));
@@ -205,7 +206,7 @@ impl<S> Exchange<S> {
             }
         };
         if head.status == StatusCode::NOT_MODIFIED
-            && let Some(stale) = &claim.stale
+            && let Some(stale) = claim.stale_for(&asked.headers)
         {
             claim.vacancy.note_older_data();
             let stored =
@@ -249,7 +250,7 @@ impl ResponseStore {
         let storable = match storable {
             Ok(storable) => storable,
             Err(why) => {
-                self.give_up(claim, asked, Vary::of(&head.headers), has_failed);
+                self.refuse(claim, asked, &head.headers, why, has_failed);
                 return self.pass_on(asked, head, HttpCacheBody::of_handler(body), Err(why));
             }
         };
@@ -280,11 +281,21 @@ impl ResponseStore {
                 })
             }
             Err(why) => {
-                self.give_up(claim, asked, Vary::of(&head.headers), false);
+                self.refuse(claim, asked, &head.headers, why, false);
                 Err(why)
             }
         };
         self.respond_to(asked, stored, asked.status(Some(StatusCode::NOT_MODIFIED), kept))
+    }
+
+    /// Ends a claim whose response has these headers, and cannot be shared for this reason.
+    fn refuse(self: &Arc<Self>, mut claim: Computation, asked: &Asked, headers: &HeaderMap, why: &str, has_failed: bool) {
+        let mut vary = Vary::of(headers);
+        if why == FOR_COOKIE && !has_failed {
+            // If the old page stayed, requests with cookies would keep taking the claims of those that can refresh it.
+            (claim.stale, vary) = (None, vary.and_has_cookie());
+        }
+        self.give_up(claim, asked, vary, has_failed);
     }
 
     /// Ends a claim without a response for all.

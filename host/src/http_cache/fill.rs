@@ -11,7 +11,7 @@ use super::body::Collected;
 use super::entry::{Entry, StoredResponse, write_pass, write_response, write_varies};
 use super::freshness::{Keep, StoredHead, is_failure};
 use super::lookup::{Computation, ResponseStore};
-use super::storage::{Storable, tags};
+use super::storage::{Storable, suits, tags};
 use super::vary::{EntryAddress, Parent, Vary};
 use crate::cache::{Content, Key, Ttl, Vacancy};
 use crate::clock::millis;
@@ -73,6 +73,11 @@ impl Shareable {
 }
 
 impl Computation {
+    /// The former response, if it can answer this request.
+    pub(super) fn stale_for(&self, request: &HeaderMap) -> Option<&StoredResponse> {
+        self.stale.as_ref().filter(|stale| suits(request, &stale.head.headers))
+    }
+
     /// Whether others are served a page without asking the handler, which a response must not take from them lightly.
     pub(super) fn has_page(&self, now: u64) -> bool {
         let is_page = |head: &StoredHead| !is_failure(head.status) && !head.needs_confirmation();
@@ -170,9 +175,9 @@ impl ResponseStore {
     /// Stores a response.
     pub(super) async fn write(&self, claim: &Computation, response: &Shareable, body: &[Bytes]) {
         let Some(times) = response.times(self.now()) else { return self.leave_or_pass(claim, false).await };
-        let Storable { varies_on, tags } = &response.storable;
+        let Storable { varies_on, tags, allows_cookies } = &response.storable;
         if self.fill(&claim.vacancy, write_response(&response.head, body), times.due, times.kept, tags).await {
-            for parent in claim.place.parents_for(varies_on) {
+            for parent in claim.place.parents_for(varies_on, *allows_cookies) {
                 if let Err(error) = self.extend(&claim.place, parent, times.kept).await {
                     self.warn(&error, "a response may end early");
                 }

@@ -15,6 +15,7 @@ use super::freshness::Reuse;
 use super::metrics::Metrics;
 use super::options::HttpCacheOptions;
 use super::status::ForwardReason;
+use super::storage::{FOR_COOKIE, suits};
 use super::uri::IgnoredParameters;
 use super::vary::EntryAddress;
 use crate::cache::contract::{self, GetOptions, LookupOptions};
@@ -105,7 +106,7 @@ impl ResponseStore {
             let forward = |why, detail| Answer::Forward { why, detail };
             let value = match self.read(&place, shares, deadline).await {
                 Ok(Some(Found::Hit(value))) => value,
-                Ok(Some(Found::Vacant(vacancy))) => return Box::pin(self.begin(vacancy, place, miss, asked)).await,
+                Ok(Some(Found::Vacant(vacancy))) => return Box::pin(self.begin(request, vacancy, place, miss, asked)).await,
                 Ok(Some(Found::Failed(_) | Found::Busy)) => return forward(miss, None),
                 Ok(None) => return forward(miss, Some("timeout")),
                 Err(error) => {
@@ -114,7 +115,8 @@ impl ResponseStore {
                 }
             };
             let stored = match Entry::read(&value) {
-                Entry::Response(stored) => stored,
+                Entry::Response(stored) if suits(&request.headers, &stored.head.headers) => stored,
+                Entry::Response(_) => return forward(miss, Some(FOR_COOKIE)),
                 Entry::Varies { random, names } => match place.next(&names, &random, &request.headers) {
                     Some(next) => {
                         place = next;
@@ -177,14 +179,18 @@ impl ResponseStore {
         contract::only_value(contract::get(&self.cache, &[key], GetOptions { content, joined: false }).await?)
     }
 
-    async fn begin(&self, vacancy: Vacancy, place: EntryAddress, miss: ForwardReason, asked: u64) -> Answer {
+    async fn begin(&self, request: &Parts, vacancy: Vacancy, place: EntryAddress, miss: ForwardReason, asked: u64) -> Answer {
         let stale = vacancy.stale_cbor().await.unwrap_or_else(|error| {
             self.warn(&error, "a stale response cannot be read: the handler sends a new one");
             None
         });
         let (stale, why) = match stale.as_ref().map(Entry::read) {
             // The request has waited for this very response.
-            Some(Entry::Response(stale)) if asked < stale.head.received && !stale.head.needs_confirmation() => {
+            Some(Entry::Response(stale))
+                if asked < stale.head.received
+                    && !stale.head.needs_confirmation()
+                    && suits(&request.headers, &stale.head.headers) =>
+            {
                 return Answer::Stored(stale);
             }
             Some(Entry::Response(stale)) => (Some(stale), ForwardReason::Stale),

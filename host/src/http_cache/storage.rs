@@ -1,8 +1,8 @@
 //! Whether a response can be stored and given to others (RFC 9111, section 3). Pure functions of the two heads.
 
 use http::header::{
-    AGE, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, DATE, HeaderName, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, SET_COOKIE, TE,
-    TRAILER, TRANSFER_ENCODING, UPGRADE,
+    AGE, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, COOKIE, DATE, HeaderName, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
+    SET_COOKIE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE, VARY,
 };
 use http::{HeaderMap, StatusCode};
 
@@ -18,7 +18,12 @@ pub(super) struct Storable {
     /// The request headers on which the response depends.
     pub(super) varies_on: Vec<HeaderName>,
     pub(super) tags: Vec<String>,
+    /// See [`allows_cookies`].
+    pub(super) allows_cookies: bool,
 }
+
+/// The reason why a response is not shared that does not [allow cookies](allows_cookies).
+pub(super) const FOR_COOKIE: &str = "cookie";
 
 /// The status codes that answer one request or concern one client, whatever their headers say (RFC 9110; RFC 6585).
 const NEVER_STORED: [StatusCode; 10] = [
@@ -75,22 +80,42 @@ pub(super) fn check(
         return Err("no-cache");
     }
     // A date alone does not tell one user's page from another's.
-    if directives.no_cache && !directives.public && request.contains_key(http::header::COOKIE) {
+    if directives.no_cache && !directives.public && request.contains_key(COOKIE) {
         return Err("no-cache");
     }
     // The RFC allows it, and one forgotten `private` would hand out sessions.
     if headers.contains_key(SET_COOKIE) {
         return Err("set-cookie");
     }
-    let shares = directives.public || directives.must_revalidate || has_valid_s_maxage(&directives);
-    if request.contains_key(AUTHORIZATION) && !shares {
+    if request.contains_key(AUTHORIZATION) && !is_public(&directives) {
         return Err("authorization");
     }
     if lifetime(headers, &directives, received).is_none() && directives.stale_while_revalidate == 0 && !directives.no_cache {
         return Err("no-lifetime");
     }
     let Vary::On(varies_on) = Vary::of(headers) else { return Err("vary") };
-    Ok(Storable { varies_on, tags: tags(headers).ok_or("tags")? })
+    let allows_cookies = allows_cookies(headers);
+    if request.contains_key(COOKIE) && !allows_cookies {
+        return Err(FOR_COOKIE);
+    }
+    Ok(Storable { varies_on, tags: tags(headers).ok_or("tags")?, allows_cookies })
+}
+
+/// Whether a stored response can answer this request. A client with a cookie may have another page than a client without one.
+pub(super) fn suits(request: &HeaderMap, stored: &HeaderMap) -> bool {
+    !request.contains_key(COOKIE) || allows_cookies(stored)
+}
+
+/// Whether a response says that it is for all clients, or for all with the same cookies. The RFC does not ask for that, and one
+/// forgotten `private` would give a client's page to others.
+fn allows_cookies(headers: &HeaderMap) -> bool {
+    is_public(&ResponseDirectives::of(headers))
+        || members(headers, VARY).any(|name| name.eq_ignore_ascii_case(COOKIE.as_str().as_bytes()))
+}
+
+/// Whether a response says that it is for all clients. The RFC also counts `must-revalidate`, which personal pages often have.
+fn is_public(directives: &ResponseDirectives) -> bool {
+    directives.public || has_valid_s_maxage(directives)
 }
 
 /// The same for a response that may take the place of a page which others are still served.

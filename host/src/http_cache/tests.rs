@@ -21,6 +21,7 @@ use crate::store::unreliable::UnreliableStore;
 
 mod bad_input;
 mod bodies;
+mod cookies;
 mod freshness;
 mod invalidation;
 mod keys;

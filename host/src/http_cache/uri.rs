@@ -6,10 +6,13 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use http::header::{CONTENT_LOCATION, HOST, LOCATION};
+use axum::extract::{NestedPath, OriginalUri};
+use http::header::{CONTENT_LOCATION, FORWARDED, HOST, HeaderName, LOCATION};
 use http::request::Parts;
 use http::uri::{Authority, Scheme};
-use http::{HeaderMap, HeaderValue, Uri};
+use http::{HeaderMap, HeaderValue, Request, Uri};
+
+const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
 /// The URI of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +20,8 @@ pub(super) struct Target {
     /// The first slash ends the host, so different URIs have different keys.
     pub(super) key: String,
     pub(super) is_https: bool,
-    /// Host, path and query as the client wrote them, if that differs from the key.
+    /// Host, path and query as the client wrote them, if that differs from the key. Further lines have what else
+    /// tells the handler which page is meant.
     pub(super) spelling: Option<String>,
 }
 
@@ -45,11 +49,23 @@ impl Target {
             return None;
         }
         let (host, path) = (host.unwrap_or_default(), ignored.remove_from(uri.path_and_query()?.as_str()));
-        let written = join(host, &path);
-        Some(match canonical(&written, is_https) {
-            Some(key) if key != written => Self { key, is_https, spelling: Some(written) },
-            _ => Self { key: written, is_https, spelling: None },
-        })
+        // `Router::nest` has cut off the start of the path.
+        let whole = extensions.get::<NestedPath>().and_then(|_| extensions.get::<OriginalUri>()).map(|original| original.path());
+        let written = match whole {
+            Some(whole) => join(host, &[whole, path.get(uri.path().len()..).unwrap_or_default()].concat()),
+            None => join(host, &path),
+        };
+        let (key, mut spelling) = match canonical(&written, is_https) {
+            Some(key) if key != written => (key, Some(written)),
+            _ => (written, None),
+        };
+        let rewritten = whole.filter(|whole| uri.path() != "/" && !whole.ends_with(uri.path())).map(|_| uri.path().as_bytes());
+        let others = forwarded_hosts(headers).filter(|(_, other)| !other.eq_ignore_ascii_case(host.as_bytes()));
+        for (what, text) in rewritten.map(|path| ("path", path)).into_iter().chain(others) {
+            // Writing to a text cannot fail.
+            let _ = write!(spelling.get_or_insert_with(|| key.clone()), "\n{what} {}", text.escape_ascii());
+        }
+        Some(Self { key, is_https, spelling })
     }
 
     /// The keys of the URIs that an answered unsafe request has changed (RFC 9111, section 4.4): its own, and those on the same host to
@@ -77,6 +93,17 @@ impl Target {
         };
         key_of_text(&whole, ignored).ok().filter(|key| split_host(key).0 == host)
     }
+}
+
+/// The hosts that proxies have named, each after its source. Web frameworks prefer them to `Host`, and do not say so in `Vary`.
+fn forwarded_hosts(headers: &HeaderMap) -> impl Iterator<Item = (&'static str, &[u8])> {
+    let lines = |name: HeaderName| headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
+    let parameters = lines(FORWARDED).flat_map(|line| line.split(|byte| matches!(byte, b',' | b';')));
+    let standard = parameters.filter_map(|parameter| {
+        let (name, value) = parameter.split_at_checked(parameter.iter().position(|byte| *byte == b'=')?)?;
+        name.trim_ascii().eq_ignore_ascii_case(b"host").then_some(("forwarded", value.get(1..)?.trim_ascii()))
+    });
+    lines(X_FORWARDED_HOST).map(|host| ("x-forwarded", host)).chain(standard)
 }
 
 /// The key of a URI as people write it, with or without a scheme. An error says why no request can have it.
@@ -193,7 +220,14 @@ impl IgnoredParameters {
     }
 
     /// Removes them from a request whose response is for all, so that one client's parameters are in no page of another.
-    pub(super) fn hide(&self, uri: &mut Uri) {
+    pub(super) fn hide<B>(&self, request: &mut Request<B>) {
+        self.hide_in(request.uri_mut());
+        if let Some(OriginalUri(original)) = request.extensions_mut().get_mut() {
+            self.hide_in(original);
+        }
+    }
+
+    fn hide_in(&self, uri: &mut Uri) {
         let Some(written) = uri.path_and_query().map(http::uri::PathAndQuery::as_str) else { return };
         let path = self.remove_from(written);
         if path.len() < written.len() {

@@ -22,6 +22,10 @@ pub(super) enum Vary {
     On(Vec<HeaderName>),
 }
 
+/// Stands among the names of headers for whether a request has a cookie. It keeps the mark that the responses to such requests are not
+/// shared away from the page for all others.
+const HAS_COOKIE: HeaderName = HeaderName::from_static("bellwether-has-cookie");
+
 /// The most headers on which a response can depend.
 const MAX_NAMES: usize = 32;
 
@@ -40,6 +44,15 @@ impl Vary {
             }
         }
         names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+        Self::On(names)
+    }
+
+    /// The same for a response that also depends on whether its request has a cookie.
+    pub(super) fn and_has_cookie(self) -> Self {
+        let Self::On(mut names) = self else { return self };
+        names.push(HAS_COOKIE);
+        names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+        names.dedup();
         Self::On(names)
     }
 }
@@ -100,8 +113,9 @@ impl EntryAddress {
 
     /// The entries that have to last as long as a response here that depends on these headers. The others may end before, so that a page
     /// which has stopped to vary is shared again.
-    pub(super) fn parents_for(&self, varies_on: &[HeaderName]) -> impl Iterator<Item = &Parent> {
-        self.parents.iter().filter(|parent| parent.names.iter().all(|name| varies_on.contains(name)))
+    pub(super) fn parents_for(&self, varies_on: &[HeaderName], allows_cookies: bool) -> impl Iterator<Item = &Parent> {
+        let matters = move |name: &HeaderName| varies_on.contains(name) || *name == HAS_COOKIE && !allows_cookies;
+        self.parents.iter().filter(move |parent| parent.names.iter().all(matters))
     }
 
     /// The entry for a request after one that names further headers; `None` if there are too many.
@@ -133,10 +147,15 @@ impl EntryAddress {
 fn select(name: &HeaderName, request: &HeaderMap, content: &mut Vec<u8>) {
     content.push(b'\n');
     content.extend_from_slice(name.as_str().as_bytes());
-    if !request.contains_key(name) {
+    let is_presence = *name == HAS_COOKIE;
+    let is_sent = if is_presence { request.contains_key(COOKIE) } else { request.contains_key(name) };
+    if !is_sent {
         return;
     }
     content.extend_from_slice(b"\n:");
+    if is_presence {
+        return;
+    }
     if *name != ACCEPT_ENCODING && *name != ACCEPT_LANGUAGE {
         let lines: Vec<_> = request.get_all(name).iter().map(http::HeaderValue::as_bytes).collect();
         // Many handlers read only the first line of cookies, so these lines are not the same as one.

@@ -28,8 +28,9 @@ async fn page(State(titles): State<Titles>, Path(id): Path<u32>) -> Response {
     tokio::time::sleep(WORK).await;
     let title = titles.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
     let text = title.unwrap_or_else(|| format!("Book {id}")) + "\n";
-    // After a minute, readers still get the old page at once while one request makes a new one.
-    let headers = [("cache-control", "max-age=60, stale-while-revalidate=600"), ("cache-tag", "books")];
+    // After a minute, readers still get the old page at once while one request makes a new one. `public` shares the page
+    // with readers who send cookies.
+    let headers = [("cache-control", "public, max-age=60, stale-while-revalidate=600"), ("cache-tag", "books")];
     (headers, text).into_response()
 }
 

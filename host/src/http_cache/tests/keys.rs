@@ -148,3 +148,48 @@ impl Service<Request<TestBody>> for ShowsUri {
         std::future::ready(Ok(page(FRESH, &request.uri().to_string())))
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn nested_routers_have_the_entries_of_their_whole_paths() {
+    use axum::body::{Body, to_bytes};
+    use axum::extract::OriginalUri;
+    let layer = Site::counting(FRESH).layers[0].ignore_parameters(["utm"]);
+    let show = async |OriginalUri(uri): OriginalUri| ([("cache-control", "max-age=600")], uri.to_string());
+    let part =
+        axum::Router::new().route("/", axum::routing::any(show)).route("/x", axum::routing::any(show)).layer(layer.clone());
+    let router: axum::Router = axum::Router::new().nest("/a", part.clone()).nest("/shops/{shop}", part);
+    let ask = async |method: Method, uri: &str| {
+        let request = Request::builder().method(method).uri(uri).header("host", "example.com").body(Body::empty()).unwrap();
+        let (head, body) = router.clone().call(request).await.unwrap().into_parts();
+        let body = to_bytes(body, 100).await.unwrap();
+        sleep(SECOND).await;
+        Reply { status: head.status, headers: head.headers, body }
+    };
+    for is_hit in [false, true] {
+        for uri in ["/a/x", "/a/x?b", "/a", "/shops/1/x", "/shops/2/x", "/shops/1"] {
+            let reply = ask(Method::GET, uri).await;
+            assert_eq!((reply.text(), reply.is_hit()), (uri, is_hit));
+        }
+    }
+    layer.purge("example.com/a/x").await.unwrap();
+    ask(Method::POST, "/shops/1/x").await;
+    for (uri, is_hit) in [("/a/x", false), ("/shops/1/x", false), ("/shops/2/x", true)] {
+        assert_eq!(ask(Method::GET, uri).await.is_hit(), is_hit, "{uri}");
+    }
+    assert_eq!(ask(Method::GET, "/shops/3?utm=mine").await.text(), "/shops/3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn forwarded_host_has_responses_of_its_own() {
+    let site = Site::counting(FRESH);
+    let clients: [Headers<'_>; 4] =
+        [&[("x-forwarded-host", "a.test")], &[("x-forwarded-host", "b.test")], &[("forwarded", "for=x; Host=a.test")], &[]];
+    for is_hit in [false, true] {
+        for client in clients {
+            assert_eq!(site.get("/", client).await.is_hit(), is_hit, "{client:?}");
+        }
+    }
+    assert!(site.get("/", &[("x-forwarded-host", "example.com"), ("forwarded", "for=y")]).await.is_hit());
+    site.layers[0].purge("example.com/").await.unwrap();
+    assert!(!site.get("/", clients[0]).await.is_hit());
+}

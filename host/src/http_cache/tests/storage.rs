@@ -40,13 +40,18 @@ async fn response_ends_at_the_max_expire_of_its_cache() {
 #[tokio::test(start_paused = true)]
 async fn response_to_authorized_request_is_shared_only_if_it_says_so() {
     let authorized: Headers<'_> = &[("authorization", "Basic YTpi")];
-    for allowed in ["max-age=10, public", "max-age=10, must-revalidate", "s-maxage=10", "max-age=5, s-maxage=10"] {
+    for allowed in ["max-age=10, public", "s-maxage=10", "max-age=5, s-maxage=10"] {
         let response: Headers<'static> = Box::leak(Box::new([("cache-control", allowed)]));
         assert_eq!(stores(authorized, response).await, Ok(()), "{allowed}");
     }
-    for refused in
-        ["max-age=10", "max-age=10, s-maxage=foo", "max-age=10, proxy-revalidate", "max-age=10, s-maxage", "s-maxage=-1"]
-    {
+    for refused in [
+        "max-age=10",
+        "max-age=10, must-revalidate",
+        "max-age=10, s-maxage=foo",
+        "max-age=10, proxy-revalidate",
+        "max-age=10, s-maxage",
+        "s-maxage=-1",
+    ] {
         let response: Headers<'static> = Box::leak(Box::new([("cache-control", refused)]));
         assert_eq!(stores(authorized, response).await, Err("authorization".to_owned()), "{refused}");
     }

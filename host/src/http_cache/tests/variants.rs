@@ -133,7 +133,10 @@ async fn entry_that_names_headers_lasts_as_long_as_its_pages() {
 #[tokio::test(start_paused = true)]
 async fn page_that_has_stopped_to_vary_is_shared_again() {
     let site = Site::new(|_, headers| {
-        Ok(page(&[("cache-control", "max-age=10"), ("vary", if headers["cookie"] == "id=0" { "cookie" } else { "" })], ""))
+        Ok(page(
+            &[("cache-control", "public, max-age=10"), ("vary", if headers["cookie"] == "id=0" { "cookie" } else { "" })],
+            "",
+        ))
     });
     for visitor in 0..15 {
         site.get("/", &[("cookie", &format!("id={visitor}"))]).await;
