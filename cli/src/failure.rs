@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bellwether::error::{Error, Invalid, RegistryFault, UnavailableReason};
+use bellwether::error::{Error, Invalid, RegistryFault, Unavailable, UnavailableReason};
 use bellwether::own_files::FileError;
 
 /// A command that failed.
@@ -86,6 +86,13 @@ impl From<Error> for Failure {
             Error::NotHeld(_) => status::LOST,
             Error::Stage(_) => status::STAGE,
             Error::Corrupt(_) => status::CORRUPT,
+        };
+        // The command ends now, so it repeats no deletion.
+        let error = match error {
+            Error::Unavailable(Unavailable { store, why: UnavailableReason::Repeated(why) }) => {
+                Unavailable { store, why: *why }.into()
+            }
+            error => error,
         };
         // A proxy's error does not say that the server behind it may have got the request.
         let is_uncertain = matches!(&error, Error::Unavailable(it) if matches!(it.why, UnavailableReason::Passing(_)));

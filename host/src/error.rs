@@ -106,12 +106,19 @@ impl Error {
         }
     }
 
-    /// Whether the failed request may have been carried out. Repeating an increment after such an error can count it twice.
+    /// Whether the failed request may have been carried out, or may still be. Repeating an increment after such an error can count
+    /// it twice.
     #[must_use]
     pub fn may_have_happened(&self) -> bool {
         let Self::Unavailable(Unavailable { why, .. }) = self else { return false };
         // The request may have been sent twice: the first reply was lost, and the second one is a transient error.
-        matches!(why, UnavailableReason::TimedOut(_) | UnavailableReason::Disconnected(_) | UnavailableReason::Passing(_))
+        matches!(
+            why,
+            UnavailableReason::TimedOut(_)
+                | UnavailableReason::Disconnected(_)
+                | UnavailableReason::Passing(_)
+                | UnavailableReason::Repeated(_)
+        )
     }
 
     /// The same error for a write that has surely not happened, so that its caller can repeat it.
@@ -328,6 +335,12 @@ pub enum UnavailableReason {
     /// An update or a take failed before its write, or the server refused that for the moment.
     #[error("failed before the write ({0}), so nothing was changed: try again")]
     NotWritten(String),
+    /// A deletion or an invalidation has failed for this reason. The process repeats it before it uses those entries again.
+    #[error("{0}; this process repeats the deletion for as long as it runs")]
+    Repeated(Box<UnavailableReason>),
+    /// The request was not sent, because the [repetition](Self::Repeated) of a deletion has to come first.
+    #[error("has not finished an earlier deletion of these entries, so this request was not sent: try again")]
+    DeletionPending,
     /// Other callers kept an entry busy until the time for an update was over. The update has not changed it.
     #[error(
         "has the entry {key:?}, which other callers kept busy for {time:?}, so this update was not written. A caller \
@@ -354,9 +367,11 @@ impl UnavailableReason {
             | Self::ReadOnly
             | Self::NoValue(_)
             | Self::NotWritten(_)
+            | Self::DeletionPending
             | Self::Contended { .. }
             | Self::Passing(_) => true,
             Self::Unusable(_) | Self::Refused(_) | Self::Forbidden(_) | Self::Failed(_) => false,
+            Self::Repeated(why) => why.is_transient(),
             #[cfg(feature = "component")]
             Self::Registry(error) => error.why.is_transient(),
         }

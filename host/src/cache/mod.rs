@@ -88,6 +88,7 @@ mod claim;
 mod compute;
 #[doc(hidden)]
 pub mod contract;
+mod deletions;
 #[cfg_attr(not(feature = "encryption"), allow(dead_code, unused_imports, unreachable_pub, reason = "no cache can get keys"))]
 pub(crate) mod encryption;
 mod fallbacks;
@@ -230,8 +231,10 @@ impl Caches {
         metrics::describe();
         let metrics = metrics::ByName::new(&[]);
         let (prefix, stages, tenant) = (Prefix::default(), Stages::builtin(), None);
+        let store = MeteredStore::new(store);
+        let near = NearCaches::new(NearLimits::default()).following(&store.deletions);
         Self {
-            store: MeteredStore::new(store, None),
+            store,
             prefix,
             stages,
             tenant,
@@ -243,7 +246,7 @@ impl Caches {
             settings: Arc::default(),
             metrics,
             ongoing: Arc::default(),
-            near: NearCaches::new(NearLimits::default()),
+            near,
             warnings: Arc::default(),
             read_memory: None,
             write_quota: None,
@@ -267,7 +270,8 @@ impl Caches {
         };
         // A name can mean another stage now, so copies that were decoded by the former one must not be served, and the names that it gave
         // to keys no longer count.
-        Self { stages, near: NearCaches::new(self.defaults.near_limits), named_keys: NamedKeys::default(), ..self.clone() }
+        let near = NearCaches::new(self.defaults.near_limits).following(&self.store.deletions);
+        Self { stages, near, named_keys: NamedKeys::default(), ..self.clone() }
     }
 
     /// The same caches for one of several tenants who do not trust each other, such as guests. A stage that is a component gets
@@ -374,8 +378,11 @@ impl Caches {
     /// Waits until the background has finished: the releases of vacancies that were dropped and of lookups that were given up,
     /// [pending fills](CacheSettings::fill_in_background), [refreshes](Cache::get_or_refresh_with), and the work of HTTP caches.
     /// Await it before the process exits. A refresh that hangs takes until its [`CacheSettings::refresh_timeout`].
+    ///
+    /// Deletions that an outage has failed are tried once more. This does not wait for the end of the outage.
     pub async fn wait_idle(&self) {
         self.ongoing.claims.background.wait_idle().await;
+        self.store.deletions.flush().await;
     }
 }
 

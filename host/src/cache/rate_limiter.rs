@@ -105,7 +105,7 @@ impl RateLimiter {
     /// # Errors
     /// As [`RateLimiter::take`].
     pub async fn reset(&self, key: &str) -> Result<(), Error> {
-        let reset = async { self.cache.inner.store.delete(&[self.stored_key(key)?]).await.map(drop) };
+        let reset = async { self.cache.inner.store.ensure_deleted(&[self.stored_key(key)?]).await.map(drop) };
         self.cache.timed(Operation::Reset, reset).await
     }
 

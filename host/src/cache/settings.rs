@@ -446,7 +446,8 @@ impl Caches {
     /// The same caches with other limits for their [copies in this process](CacheSettings::near). They begin without copies.
     #[must_use]
     pub fn with_near_limits(&self, limits: NearLimits) -> Self {
-        Self { near: NearCaches::new(limits), ..self.change_defaults(|all| Defaults { near_limits: limits, ..all }) }
+        let near = NearCaches::new(limits).following(&self.store.deletions);
+        Self { near, ..self.change_defaults(|all| Defaults { near_limits: limits, ..all }) }
     }
 
     /// The same caches, of which [metrics] name these. All others are `other` there.

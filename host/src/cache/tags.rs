@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::Cache;
 use super::budget::metered_store::MeteredStore;
+use super::deletions::Deletion;
 use super::metrics::Operation;
 use crate::clock::Millis;
 use crate::envelope::{CLAIMABLE_HEADER, Generation, Tag, TagState, is_tagged, tags};
@@ -97,7 +98,7 @@ impl Cache {
     ///
     /// # Errors
     /// [`Error::Invalid`] and [`Error::Limit`] for an invalid tag, [`Error::Invalid`] for a cache without envelopes, and
-    /// [`Error::Unavailable`].
+    /// [`Error::Unavailable`], after which the invalidation is repeated as for [`Cache::delete`].
     pub async fn invalidate_tag(&self, tag: &str) -> Result<bool, Error> {
         let key_prefix = &self.inner.pipeline.key_prefix;
         let invalidate = async {
@@ -107,7 +108,8 @@ impl Cache {
             self.inner.pending_claims.note_deleted_where(|_, tags| tags.iter().any(|known| known.name == tag));
             // Near caches have no entries with tags. Any value that is being computed may get the tag.
             let _invalidation = self.inner.ongoing.in_process.invalidate_all(key_prefix);
-            self.end_generation(&tag_key(key_prefix, tag)).await
+            let key = tag_key(key_prefix, tag);
+            self.inner.store.ensure(self.end_generation(&key), || vec![Deletion::Tag(key.as_str().into())]).await
         };
         let invalidated = self.timed(Operation::InvalidateTag, invalidate).await?;
         self.inner.metrics.invalidated(invalidated);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use super::budget::metered_store::MeteredStore;
 use super::budget::read_memory::TenantReadMemory;
+use super::deletions::{Deletion, Matching};
 use super::{Caches, Pinned, StageChoice};
 use crate::account::Account;
 use crate::error::{Error, StageKind};
@@ -16,7 +16,7 @@ impl Caches {
     /// The same caches on a tenant's account. `name` is what the `for_tenant` of stages gets.
     pub(crate) fn with_account(&self, name: &str, account: &Arc<Account>) -> Self {
         Self {
-            store: MeteredStore::new(Arc::clone(&self.store.free), Some(account)),
+            store: self.store.with_account(account),
             stages: self.stages.clone().for_account(name, account),
             tenant: Some(name.into()),
             account: Some(Arc::clone(account)),
@@ -61,6 +61,16 @@ impl Caches {
 
     /// Deletes the entries, tags and rate limiters of all caches and buckets under the prefix, and returns how many entries there were.
     pub(crate) async fn clear_all(&self) -> Result<u64, Error> {
+        let scan = || {
+            let (prefix, foreign) = (self.prefix.as_str().to_owned(), self.foreign_keys());
+            let chosen = Box::new(move |rest: &str| rest.starts_with(CACHES) || !foreign.is_empty() && foreign.contains(rest));
+            let name = format!("{prefix:?}").into();
+            vec![Deletion::Matching(Arc::new(Matching { name, prefix, hint: Glob::any(), chosen }))]
+        };
+        self.store.ensure(self.delete_all(), scan).await
+    }
+
+    async fn delete_all(&self) -> Result<u64, Error> {
         self.wait_for_fills().await;
         let (prefix, any) = (format!("{}{CACHES}", self.prefix.as_str()), Glob::any());
         let _invalidation = (self.near.invalidate_under(&prefix), self.ongoing.in_process.invalidate_all(&prefix));

@@ -19,6 +19,7 @@ mod builder;
 mod cbor_calls;
 mod compute;
 mod custom_stages;
+mod deletions;
 #[cfg(feature = "encryption")]
 mod encryption;
 mod expiry;

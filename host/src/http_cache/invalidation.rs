@@ -2,20 +2,15 @@
 
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use http::{Response, StatusCode};
 use tokio::runtime::Handle;
-use tokio::time::sleep;
 
 use super::lookup::ResponseStore;
 use super::uri::{NO_HOST, key_of_text};
 use super::vary::EntryAddress;
 use crate::cache::{Content, Key};
 use crate::error::{Error, Invalid};
-use crate::util::backoff::{back_off, random};
-
-/// How often an invalidation is tried again.
-const ATTEMPTS: u32 = 60;
 
 impl ResponseStore {
     /// Ends the responses to a URI that a person has written.
@@ -42,28 +37,18 @@ impl ResponseStore {
     /// Ends all responses that are stored for the URIs with these keys. False if there was no entry.
     async fn invalidate(&self, keys: &[String]) -> Result<bool, Error> {
         let entries = keys.iter().flat_map(|key| EntryAddress::roots().map(|content| (key.clone(), content)));
-        let deleted = try_join_all(entries.map(async |(key, content)| {
+        let deleted = join_all(entries.map(async |(key, content)| {
             let content = content.as_deref().map(Content::from_cbor).transpose()?;
             self.cache.delete_without_charge(Key::new(key, content)).await
         }));
-        Ok(deleted.await?.contains(&true))
+        deleted.await.into_iter().try_fold(false, |had_entries, deleted| Ok(had_entries | deleted?))
     }
 
-    /// Ends stored responses. If the store is away, that is repeated in the background.
-    async fn invalidate_or_retry(self: &Arc<Self>, keys: Vec<String>) {
-        let Err(error) = self.invalidate(&keys).await else { return };
-        self.warn(&error, "outdated responses are still stored: trying again");
-        self.in_background(async move |store| {
-            for failures in 1..=ATTEMPTS {
-                sleep(back_off(failures, random())).await;
-                // A tenant that is closed stays closed.
-                if matches!(store.invalidate(&keys).await, Ok(_) | Err(Error::Denied(_))) {
-                    return;
-                }
-            }
-            let (tenant, cache) = (store.cache.tenant(), store.cache.name());
-            tracing::warn!(tenant, cache, ?keys, "outdated responses remain stored until they expire");
-        });
+    /// Ends stored responses for a request that cannot report a failure. The cache repeats the deletions after an outage.
+    async fn invalidate_or_warn(&self, keys: &[String]) {
+        if let Err(error) = self.invalidate(keys).await {
+            self.warn(&error, "outdated responses are still stored");
+        }
     }
 }
 
@@ -95,7 +80,7 @@ impl PendingChange {
     /// Ends the responses with these keys, which may be none.
     pub(super) async fn end(mut self, keys: Vec<String>) {
         self.keys = keys;
-        self.store.invalidate_or_retry(self.keys.clone()).await;
+        self.store.invalidate_or_warn(&self.keys).await;
         self.keys.clear();
     }
 }
@@ -104,7 +89,7 @@ impl Drop for PendingChange {
     fn drop(&mut self) {
         let keys = std::mem::take(&mut self.keys);
         if !keys.is_empty() && Handle::try_current().is_ok() {
-            self.store.in_background(async move |store| store.invalidate_or_retry(keys).await);
+            self.store.in_background(async move |store| store.invalidate_or_warn(&keys).await);
         }
     }
 }

@@ -130,7 +130,7 @@ impl HttpCacheLayer {
     ///
     /// # Errors
     /// [`Invalid::Purge`](crate::error::Invalid::Purge) for a text that cannot be a tag in those headers, and those of
-    /// [`Cache::invalidate_tag`](crate::Cache::invalidate_tag). After an error, the responses may still be served.
+    /// [`Cache::invalidate_tag`](crate::Cache::invalidate_tag). After an outage, this process repeats the purge.
     pub async fn purge_tag(&self, tag: &str) -> Result<bool, Error> {
         self.store.purge_tag(tag).await
     }
@@ -140,7 +140,7 @@ impl HttpCacheLayer {
     ///
     /// # Errors
     /// [`Invalid::Purge`](crate::error::Invalid::Purge) for a URI that can match nothing, such as a path without a host, and those of
-    /// [`Cache::delete`](crate::Cache::delete). After an error, the responses may still be served.
+    /// [`Cache::delete`](crate::Cache::delete). After an outage, this process repeats the purge.
     pub async fn purge(&self, uri: &str) -> Result<(), Error> {
         self.store.purge(uri).await
     }

@@ -36,6 +36,10 @@ pub(crate) enum Fallback {
     ExpiredClaim,
     /// An entry that could not be read counted as a miss.
     UnreadableEntry,
+    /// An outage has failed a deletion, which the process repeats.
+    RepeatedDeletion,
+    /// A failed deletion could not be repeated.
+    LostDeletion,
 }
 
 impl Fallback {
@@ -55,6 +59,8 @@ impl Fallback {
             Self::NotStored => "not_stored",
             Self::ExpiredClaim => "expired_claim",
             Self::UnreadableEntry => "unreadable_entry",
+            Self::RepeatedDeletion => "repeated_deletion",
+            Self::LostDeletion => "lost_deletion",
         };
         to_recorders! {
             describe_counter!(FALLBACKS, Unit::Count, "uses of a fallback, of which there are none while servers are healthy");

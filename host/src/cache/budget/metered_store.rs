@@ -2,6 +2,8 @@
 //!
 //! A request is one operation of [`EntryStore`](crate::store::EntryStore), such as a batch or a scan. The request that makes a
 //! claim also pays for its fill.
+//!
+//! A request first waits for the [pending deletions](crate::cache::deletions) of its keys.
 
 use std::future::{pending, ready};
 use std::ops::ControlFlow;
@@ -13,6 +15,7 @@ use tokio::sync::Notify;
 
 use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
+use crate::cache::deletions::{Deletion, Owner, PendingDeletions, Used};
 use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
@@ -34,6 +37,7 @@ type Replies<'a, T> = BoxFuture<'a, Vec<Result<T, Error>>>;
 pub(in crate::cache) struct MeteredStore {
     /// For what is never refused or delayed: renewals and releases of claims, and subscriptions.
     pub(in crate::cache) free: Arc<dyn Store>,
+    pub(in crate::cache) deletions: Arc<PendingDeletions>,
     meter: Option<Arc<Meter>>,
     is_prepaid: bool,
     takes_turns: bool,
@@ -46,27 +50,43 @@ struct Meter {
     outage: Notify,
 }
 
-/// Operations of the store, with the bytes that they write and read.
+/// Operations of the store, with the keys that they use, and the bytes that they write and read.
 macro_rules! metered {
-    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $reply:ty, $written:expr, $read:expr;)*) => {$(
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $reply:ty, $used:expr, $written:expr, $read:expr;)*) => {$(
         pub(in crate::cache) fn $name<'a>(&'a self, $($argument: $type),*) -> Reply<'a, $reply> {
-            let Some(meter) = &self.meter else { return self.free.$name($($argument),*) };
-            let written = $written;
+            let used = if self.deletions.is_empty() { None } else { Some($used) };
+            let send = move || -> Reply<'a, $reply> {
+                let Some(meter) = &self.meter else { return self.free.$name($($argument),*) };
+                let written = $written;
+                Box::pin(async move {
+                    let _turn = meter.admit(self.takes_turns, self.is_prepaid, written).await?;
+                    let reply = self.free.$name($($argument),*).await;
+                    meter.record(&reply, $read);
+                    reply
+                })
+            };
+            let Some(used) = used else { return send() };
             Box::pin(async move {
-                let _turn = meter.admit(self.takes_turns, self.is_prepaid, written).await?;
-                let reply = self.free.$name($($argument),*).await;
-                meter.record(&reply, $read);
-                reply
+                self.deletions.finish(used).await?;
+                send().await
             })
         }
     )*};
 }
 
+/// Deletions have the same result in any order, so they need not wait for each other.
+const NO_KEYS: Used<'static> = Used::Keys(Vec::new());
+
 impl MeteredStore {
-    pub(in crate::cache) fn new(store: Arc<dyn Store>, account: Option<&Arc<Account>>) -> Self {
-        let account = account.filter(|account| account.is_metered());
-        let meter = account.map(|account| Arc::new(Meter { account: Arc::clone(account), outage: Notify::new() }));
-        Self { free: store, meter, is_prepaid: false, takes_turns: false }
+    pub(in crate::cache) fn new(store: Arc<dyn Store>) -> Self {
+        let deletions = PendingDeletions::new(Arc::clone(&store));
+        Self { free: store, deletions, meter: None, is_prepaid: false, takes_turns: false }
+    }
+
+    /// The same store on a tenant's account.
+    pub(in crate::cache) fn with_account(&self, account: &Arc<Account>) -> Self {
+        let meter = account.is_metered().then(|| Arc::new(Meter { account: Arc::clone(account), outage: Notify::new() }));
+        Self { meter, is_prepaid: false, takes_turns: false, ..self.clone() }
     }
 
     /// The same store for requests that an earlier one has paid for. Their bytes still count.
@@ -116,22 +136,42 @@ impl MeteredStore {
     }
 
     metered! {
-        fn get(key: &'a str) -> Option<Bytes>, 0, |found| found.as_ref().map_or(0, Bytes::len);
-        fn get_many(keys: &'a [String], limit: ReadLimit<'a>) -> Vec<ReadOutcome>, 0, |found| found.iter().map(sent_size).sum();
-        fn set(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
-        fn swap(requests: &'a [SwapRequest<'a>]) -> Vec<usize>, requests.iter().map(SwapRequest::written_bytes).sum(), nothing;
-        fn touch(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, 0, nothing;
+        fn get(key: &'a str) -> Option<Bytes>, Used::keys([key]), 0, |found| found.as_ref().map_or(0, Bytes::len);
+        fn get_many(keys: &'a [String], limit: ReadLimit<'a>) -> Vec<ReadOutcome>,
+            Used::keys(keys.iter().map(String::as_str)), 0, |found| found.iter().map(sent_size).sum();
+        fn set(entries: &'a [Entry], expire: Option<Millis>) -> (),
+            Used::keys(entries.iter().map(|entry| entry.key.as_str())), entries.iter().map(entry_size).sum(), nothing;
+        fn swap(requests: &'a [SwapRequest<'a>]) -> Vec<usize>,
+            Used::keys(requests.iter().map(|swap| swap.key)), requests.iter().map(SwapRequest::written_bytes).sum(), nothing;
+        fn touch(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, Used::keys([key]), 0, nothing;
         // `Cache::maybe_writing` counts the bytes of these two, and of counters in envelopes.
-        fn invalidate(tag: &'a str) -> bool, 0, nothing;
-        fn take(key: &'a str, request: &'a TakeRequest) -> u128, 0, nothing;
-        fn increment(request: &'a IncrementRequest<'a>) -> Option<i64>,
+        fn invalidate(tag: &'a str) -> bool, NO_KEYS, 0, nothing;
+        fn take(key: &'a str, request: &'a TakeRequest) -> u128, Used::keys([key]), 0, nothing;
+        fn increment(request: &'a IncrementRequest<'a>) -> Option<i64>, Used::keys([request.key]),
             if matches!(request.counter, Counter::Bare) { request.key.len() + NUMBER } else { 0 }, nothing;
-        fn ttl_and_tags(key: &'a str) -> (Ttl, Vec<Tag>), 0, nothing;
-        fn discard(request: DiscardRequest<'a>) -> (), 0, nothing;
-        fn tag(tags: &'a [TagRequest]) -> Vec<TagVersion>, tags.iter().map(|tag| tag.key.len()).sum(), nothing;
-        fn delete(keys: &'a [String]) -> u64, 0, nothing;
-        fn delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64, 0, nothing;
-        fn scan(which: Browse<'a>, report: ScanCallback<'a>) -> (), 0, nothing;
+        fn ttl_and_tags(key: &'a str) -> (Ttl, Vec<Tag>), Used::keys([key]), 0, nothing;
+        fn discard(request: DiscardRequest<'a>) -> (), NO_KEYS, 0, nothing;
+        fn tag(tags: &'a [TagRequest]) -> Vec<TagVersion>,
+            Used::keys(tags.iter().map(|tag| tag.key.as_str())), tags.iter().map(|tag| tag.key.len()).sum(), nothing;
+        fn delete(keys: &'a [String]) -> u64, NO_KEYS, 0, nothing;
+        fn delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64,
+            NO_KEYS, 0, nothing;
+        fn scan(which: Browse<'a>, report: ScanCallback<'a>) -> (), Used::Under(which.prefix), 0, nothing;
+    }
+
+    /// See [`PendingDeletions::ensure`].
+    pub(in crate::cache) fn ensure<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+        deletions: impl Fn() -> Vec<Deletion>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        let owner: Owner = self.account().map_or(0, |account| std::ptr::from_ref(account).addr());
+        self.deletions.ensure(owner, request, deletions)
+    }
+
+    /// Deletes keys now, or else after the outage.
+    pub(in crate::cache) async fn ensure_deleted(&self, keys: &[String]) -> Result<u64, Error> {
+        self.ensure(self.delete(keys), || keys.iter().map(|key| Deletion::Key(key.as_str().into())).collect()).await
     }
 
     /// A scan whose caller handles each batch at once.
@@ -144,16 +184,44 @@ impl MeteredStore {
     }
 
     pub(in crate::cache) fn claim<'a>(&'a self, keys: &'a [&'a str], request: &'a ClaimRequest) -> Replies<'a, ClaimOutcome> {
-        let Some(meter) = &self.meter else { return self.free.claim(keys, request) };
-        let admission = meter.admit(self.takes_turns, self.is_prepaid, 0);
-        meter.batch(admission, keys.len(), move || self.free.claim(keys, request), move |outcome| unseen_size(outcome, request))
+        self.after_deletions(keys.iter().copied(), move || {
+            let Some(meter) = &self.meter else { return self.free.claim(keys, request) };
+            let admission = meter.admit(self.takes_turns, self.is_prepaid, 0);
+            meter.batch(
+                admission,
+                keys.len(),
+                move || self.free.claim(keys, request),
+                move |outcome| unseen_size(outcome, request),
+            )
+        })
     }
 
     pub(in crate::cache) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> Replies<'a, bool> {
-        let Some(meter) = &self.meter else { return self.free.fill(requests) };
-        let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());
-        let written = requests.iter().map(|request| entry_size(&request.entry)).sum();
-        meter.batch(meter.admit(self.takes_turns, is_prepaid, written), requests.len(), move || self.free.fill(requests), nothing)
+        self.after_deletions(requests.iter().map(|request| request.entry.key.as_str()), move || {
+            let Some(meter) = &self.meter else { return self.free.fill(requests) };
+            let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());
+            let written = requests.iter().map(|request| entry_size(&request.entry)).sum();
+            let admission = meter.admit(self.takes_turns, is_prepaid, written);
+            meter.batch(admission, requests.len(), move || self.free.fill(requests), nothing)
+        })
+    }
+
+    /// Sends a request that has a reply for each key, once their pending deletions are done.
+    fn after_deletions<'a, T: Clone + Send + 'a>(
+        &'a self,
+        keys: impl ExactSizeIterator<Item = &'a str>,
+        send: impl FnOnce() -> Replies<'a, T> + Send + 'a,
+    ) -> Replies<'a, T> {
+        if self.deletions.is_empty() {
+            return send();
+        }
+        let (count, used) = (keys.len(), Used::keys(keys));
+        Box::pin(async move {
+            match self.deletions.finish(used).await {
+                Ok(()) => send().await,
+                Err(error) => vec![Err(error); count],
+            }
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::claim::in_process::{InvalidateComputations, Keyed};
+use super::deletions::{Deletion, PendingDeletions};
 use super::fallbacks::RateLimit;
 use super::freshness::fresh_for;
 use super::options::NearLimits;
@@ -45,7 +46,7 @@ pub(super) struct NearCaches {
 
 /// The caches that have copies.
 #[derive(Default)]
-struct OpenedNearCaches {
+pub(super) struct OpenedNearCaches {
     places: RwLock<TrackedCaches>,
     /// How many were ever opened. Writers take no lock while there was none.
     count: AtomicU64,
@@ -84,6 +85,12 @@ pub(super) struct LazyNearCache {
 impl NearCaches {
     pub(super) fn new(limits: NearLimits) -> Self {
         Self { copies: Arc::new(copies(limits.bytes)), max_age: limits.age, opened: Arc::default() }
+    }
+
+    /// Has these pending deletions drop copies, whichever handle they come from.
+    pub(super) fn following(self, deletions: &PendingDeletions) -> Self {
+        deletions.near_caches.insert(Arc::downgrade(&self.opened));
+        self
     }
 
     /// Opens the near cache of the cache with this key prefix and entry format. Must be called within a tokio runtime. Returns
@@ -160,6 +167,22 @@ impl NearCaches {
     fn invalidate<'a, 'k>(&'a self, key_prefix: &'a str, keys: impl Iterator<Item = &'k str>) -> InvalidateCopies<'a> {
         let keys = self.matching(|other| other == key_prefix).first().map(|_| keys.map(str::to_owned).collect());
         InvalidateCopies::begin(self, key_prefix, keys)
+    }
+}
+
+impl OpenedNearCaches {
+    pub(super) fn drop_copies(&self, deletions: &[Deletion]) {
+        let all: Vec<_> = self.places.read().unwrap_or_else(PoisonError::into_inner).all().cloned().collect();
+        for near in all {
+            for deletion in deletions {
+                match deletion {
+                    Deletion::Key(key) if key.starts_with(&near.key_prefix) => near.state.changed(key),
+                    Deletion::Matching(matching) if matching.may_delete_under(&near.key_prefix) => near.state.all_changed(),
+                    // Entries with tags are not copied.
+                    _ => {}
+                }
+            }
+        }
     }
 }
 
@@ -350,6 +373,12 @@ impl Holding for NearCache {
 impl fmt::Debug for NearCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NearCache").field("max_age", &self.max_age).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for OpenedNearCaches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenedNearCaches").field("count", &self.count).finish_non_exhaustive()
     }
 }
 

@@ -24,7 +24,7 @@ impl fmt::Display for EnvelopeChoice {
 pub(in crate::cache) type EntryFormat = (Option<Vec<StageId>>, [StageId; 2], u64, Option<Keyring>);
 
 /// The formats that one cache reads, in addition to the stages with which it writes.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(in crate::cache) struct Formats {
     /// Whether entries have no envelope.
     pub(in crate::cache) bare: bool,

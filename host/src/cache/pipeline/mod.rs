@@ -31,7 +31,7 @@ mod refused_path;
 mod sealing;
 
 /// The stages of one cache, and their limits.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Pipeline {
     pub(super) cache: String,
     /// The start of the store's key of every entry.
@@ -176,7 +176,12 @@ impl Pipeline {
             // The second hint allows for a version after the identity.
             Some(stage) => stage.stage().hint(&pattern).hint(|c, stored| stored.push(c)),
         };
-        let matches = move |rest: &str| match &self.identity {
+        (hint, move |rest: &str| self.key_matches(&pattern, rest))
+    }
+
+    /// Whether a key of the store, without its prefix, is that of an entry whose key matches the pattern.
+    pub(super) fn key_matches(&self, pattern: &Glob, rest: &str) -> bool {
+        match &self.identity {
             _ if !is_entry(rest) => false,
             _ if self.has_foreign_keys() => self.owns(rest) && pattern.matches(&self.original_key(rest).0),
             Some(stage) if stage.stage().escapes() => pattern.matches(&stage.stage().matched(split_version(rest).0)),
@@ -185,8 +190,7 @@ impl Pipeline {
                 let text = identity.as_ref().map_or(Cow::Borrowed(&*text), |stage| stage.stage().matched(&text));
                 pattern.matches(&text)
             }),
-        };
-        (hint, matches)
+        }
     }
 
     /// The caller's key for a store's key without its prefix, and the digest of its content if the identity shows it.

@@ -12,7 +12,9 @@ use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::telemetry::test_recorder::TestRecorder;
 
 fn away(error: &Error) -> bool {
-    matches!(error, Error::Unavailable(why) if matches!(why.why, UnavailableReason::Unreachable(_)))
+    let Error::Unavailable(unavailable) = error else { return false };
+    let why = if let UnavailableReason::Repeated(why) = &unavailable.why { &**why } else { &unavailable.why };
+    matches!(why, UnavailableReason::Unreachable(_))
 }
 
 /// Computes a value in one second.

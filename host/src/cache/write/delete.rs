@@ -1,17 +1,22 @@
 //! Deletes entries.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::cache::budget::metered_store::MeteredStore;
+use crate::cache::deletions::{Deletion, Matching};
 use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key};
-use crate::error::Error;
+use crate::error::{Error, StageKind};
 use crate::glob::Glob;
 use crate::names::is_rate_key;
 
 impl Cache {
     /// Deletes an entry. Returns false if there was none; one that was invalidated by a tag can still count.
+    ///
+    /// If an outage fails the call, or if it is dropped, this process repeats the deletion: in the background, and before it reads or
+    /// writes the entry again. The error then [may have happened](Error::may_have_happened). The other deletions do the same.
     ///
     /// # Errors
     /// As [`Cache::exists`].
@@ -24,7 +29,7 @@ impl Cache {
             let key = [self.stored_key(key.parts()).await?];
             self.inner.pending_claims.note_deleted(&key);
             let _invalidation = self.invalidate_local(&key);
-            store.delete(&key).await
+            store.ensure_deleted(&key).await
         };
         Ok(self.count_deleted(Operation::Delete, delete).await? > 0)
     }
@@ -43,7 +48,7 @@ impl Cache {
             }
             self.inner.pending_claims.note_deleted(&keys);
             let _invalidation = self.invalidate_local(&keys);
-            self.inner.store.delete(&keys).await
+            self.inner.store.ensure_deleted(&keys).await
         };
         self.count_deleted(Operation::DeleteMany, delete).await
     }
@@ -55,8 +60,9 @@ impl Cache {
     /// [`Error::Invalid`] for an invalid pattern, [`Error::Limit`] for one that is too long, and [`Error::Unavailable`].
     pub async fn delete_pattern(&self, pattern: &str) -> Result<u64, Error> {
         let delete = async {
-            let (hint, matches) = self.inner.pipeline.key_filter(Glob::new(pattern)?);
-            self.delete_matching(&hint, &matches).await
+            let pattern = Glob::new(pattern)?;
+            let (hint, matches) = self.inner.pipeline.key_filter(pattern.clone());
+            self.inner.store.ensure(self.delete_matching(&hint, &matches), || self.scan_of(Some(&pattern), &hint)).await
         };
         self.count_deleted(Operation::DeletePattern, delete).await
     }
@@ -65,7 +71,7 @@ impl Cache {
     /// Entries that are written meanwhile may stay. If a server is replaced by another meanwhile, the number is approximate.
     ///
     /// # Errors
-    /// [`Error::Unavailable`]. Some of the entries may then be deleted: repeat the call.
+    /// [`Error::Unavailable`]. Some of the entries may then be deleted, and the rest follows as for [`Cache::delete`].
     pub async fn clear(&self) -> Result<u64, Error> {
         Ok(self.clear_with_limiters().await?.0)
     }
@@ -87,7 +93,17 @@ impl Cache {
             }
             Ok(deleted)
         };
+        let clear = self.inner.store.ensure(clear, || self.scan_of(None, &Glob::any()));
         Ok((self.count_deleted(Operation::Clear, clear).await?, has_rate_keys.into_inner()))
+    }
+
+    /// What repeats the deletion of a pattern, or else of everything.
+    fn scan_of(&self, pattern: Option<&Glob>, hint: &Glob) -> Vec<Deletion> {
+        let (pipeline, pattern) = (self.inner.pipeline.clone(), pattern.cloned());
+        let (prefix, text) = (pipeline.key_prefix.clone(), pattern.as_ref().map(Glob::to_string));
+        let name = format!("{:?}", (&prefix, self.name(), self.stage(StageKind::Identity), text)).into();
+        let chosen = move |rest: &str| pattern.as_ref().map_or_else(|| pipeline.owns(rest), |it| pipeline.key_matches(it, rest));
+        vec![Deletion::Matching(Arc::new(Matching { name, prefix, hint: hint.clone(), chosen: Box::new(chosen) }))]
     }
 
     /// Deletes the entries that match by their keys without the cache's prefix.

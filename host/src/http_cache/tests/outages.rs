@@ -41,3 +41,21 @@ async fn outage_during_a_response_does_not_harm_it() {
     let (one, other, ()) = tokio::join!(site.get("/", &[]), site.get("/", &[]), outage);
     assert_eq!((one.status.as_u16(), other.status.as_u16()), (200, 200));
 }
+
+#[tokio::test(start_paused = true)]
+async fn page_that_was_ended_during_a_long_outage_does_not_return() {
+    for how in ["post", "purge", "tag"] {
+        let site = Site::counting(&[("cache-control", "max-age=9999"), ("cache-tag", "a")]);
+        site.get("/", &[]).await;
+        assert!(site.get("/", &[]).await.is_hit());
+        site.store.go(true);
+        match how {
+            "post" => drop(site.send(0, Method::POST, "/", &[]).await.unwrap()),
+            "purge" => assert!(site.layers[0].purge("example.com/").await.unwrap_err().may_have_happened()),
+            _ => assert!(site.layers[0].purge_tag("a").await.unwrap_err().may_have_happened()),
+        }
+        sleep(600 * SECOND).await;
+        site.store.go(false);
+        assert!(!site.get("/", &[]).await.is_hit(), "{how}");
+    }
+}

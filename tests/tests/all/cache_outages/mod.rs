@@ -152,3 +152,40 @@ async fn failing_source_is_not_asked_by_every_process() {
     assert!(attempts.load(Ordering::Relaxed) <= 4, "{attempts:?}");
     assert_eq!(get(&all[0], 1, &attempts).await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleted_value_does_not_return_whatever_the_server_has_refused() {
+    let server = Server::start().unwrap();
+    let mut admin = redis::Client::open(server.url()).unwrap().get_multiplexed_async_connection().await.unwrap();
+    let mut run = async |command: &str| {
+        let mut words = command.split(' ');
+        redis::cmd(words.next().unwrap()).arg(words.collect::<Vec<_>>()).exec_async(&mut admin).await.unwrap();
+    };
+    let cache = caches(&server).await.cache("pages").open().unwrap().with_tags(["x"]).unwrap();
+    for (begin, end) in [
+        ("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"),
+        ("ACL SETUSER default -@write", "ACL SETUSER default +@all"),
+    ] {
+        for how in ["key", "tag", "clear"] {
+            cache.set("a", &1, None).await.unwrap();
+            run(begin).await;
+            let error = match how {
+                "key" => cache.delete("a").await.unwrap_err(),
+                "tag" => cache.invalidate_tag("x").await.unwrap_err(),
+                _ => cache.clear().await.unwrap_err(),
+            };
+            assert!(error.may_have_happened(), "{begin}, {how}: {error}");
+            assert_eq!(get(&cache, 2, &AtomicUsize::new(0)).await, 2, "{begin}, {how}");
+            run(end).await;
+            let begun = Instant::now();
+            while let found @ (Err(_) | Ok(Some(_))) = cache.get::<u32>("a").await {
+                assert!(found.is_err() && begun.elapsed() < PATIENCE, "{begin}, {how}: {found:?}");
+            }
+        }
+    }
+    // A scan that is never allowed must not block the cache.
+    cache.set("a", &1, None).await.unwrap();
+    run("ACL SETUSER default -scan").await;
+    assert!(!cache.clear().await.unwrap_err().may_have_happened());
+    assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
+}

@@ -89,7 +89,11 @@ async fn invalidated_entries_stay_invalid(
         filled(&named_never, None).await && filled(&found_never, Some(never)).await,
         "values whose tag was never invalidated should be stored"
     );
-    assert!(retry_until_available(async || there.invalidate_tag(after).await).await);
+    // After a failed attempt, the process may invalidate the tag before the next attempt does.
+    let has_failed = std::sync::atomic::AtomicBool::new(false);
+    let invalidate =
+        async || there.invalidate_tag(after).await.inspect_err(|_| has_failed.store(true, std::sync::atomic::Ordering::Relaxed));
+    assert!(retry_until_available(invalidate).await || has_failed.into_inner());
     for cache in [here, &there] {
         let all = retry_until_available(async || cache.get_many::<u8, _>(["a", "b", "c", "d", "e", "f"]).await).await;
         assert_eq!(all, [None, None, None, None, Some(7), Some(7)]);
