@@ -40,6 +40,14 @@ def test_lease_ends_during_an_outage():
         testing.advance(31)
 
 
+@pytest.mark.parametrize("delete", [lambda: cache.delete("a"), lambda: cache.delete_pattern("a*"), cache.clear, lambda: cache.invalidate_tag("x")])
+def test_deleted_value_does_not_return_after_an_outage(delete):
+    cache.set("a", 1, tags=["x"])
+    with testing.outage(), pytest.raises(UnavailableError) as raised:
+        delete()
+    assert raised.value.may_have_happened and not cache.exists("a")
+
+
 def test_endless_wait_is_an_error():
     with lock("door"), pytest.raises(RuntimeError, match="for ever"):
         lock("door")

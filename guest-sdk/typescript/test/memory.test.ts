@@ -37,6 +37,17 @@ test("outage under a lock computes the value, and fails the release", async () =
   assert.equal(value, 1);
 });
 
+test("deleted value does not return after an outage", async () => {
+  const cache = new Cache("pages");
+  for (const remove of [() => cache.delete("a"), () => cache.deletePattern("a*"), () => cache.clear(), () => cache.invalidateTag("x")]) {
+    await cache.set("a", 1, { tags: ["x"] });
+    setOutage(true);
+    await assert.rejects(remove, { name: "UnavailableError", mayHaveHappened: true });
+    setOutage(false);
+    assert.equal(await cache.get("a"), undefined);
+  }
+});
+
 test("update that always conflicts ends", async () => {
   const cache = new Cache("pages");
   const update = cache.update("key", () => (cache.set("key", 1), cache.delete("key"), 2));

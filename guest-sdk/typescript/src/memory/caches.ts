@@ -6,7 +6,7 @@ import { crc32 } from "../crc32";
 import type * as wit from "../host";
 import { limit } from "./rate-limits";
 import { type Access, type Origin, apply, revise } from "./revisions";
-import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, refuse, store, timeOf } from "./store";
+import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, deleting, refuse, store, timeOf } from "./store";
 import { checkValue, valueFormOf } from "./values";
 
 const MAX_TAGS = 16;
@@ -108,28 +108,30 @@ class Cache implements wit.Cache {
 
   delete(keys: string[], { content }: wit.EntryOptions): bigint {
     this.#checkKeys(keys, content);
-    return BigInt(keys.filter((key) => remove(this.#entry(key, content))).length);
+    if (keys.length === 0) return 0n;
+    return deleting(() => BigInt(keys.filter((key) => remove(this.#entry(key, content))).length));
   }
 
   deletePattern(pattern: string): bigint {
     checkSize("pattern", pattern, MAX_PATTERN);
     const matcher = globToRegExp(pattern);
-    return BigInt(this.#all().filter((entry) => matcher.test(entry.key) && remove(entry)).length);
+    return deleting(() => BigInt(this.#all().filter((entry) => matcher.test(entry.key) && remove(entry)).length));
   }
 
   clear(): bigint {
-    checkAvailable();
     store.buckets.delete(this.#name);
     return this.deletePattern("*");
   }
 
   invalidateTag(tag: string): boolean {
     checkTags([tag]);
-    const entries = this.#all();
-    const tagged = entries.filter((entry) => [entry.value, entry.claim, entry.failure].some((part) => part?.tags.includes(tag)));
-    for (const { claim } of entries) claim?.invalidated.add(tag);
-    tagged.forEach(remove);
-    return tagged.length > 0;
+    return deleting(() => {
+      const entries = this.#all();
+      const tagged = entries.filter((entry) => [entry.value, entry.claim, entry.failure].some((part) => part?.tags.includes(tag)));
+      for (const { claim } of entries) claim?.invalidated.add(tag);
+      tagged.forEach(remove);
+      return tagged.length > 0;
+    });
   }
 
   revise(key: string, { content }: wit.EntryOptions): [Uint8Array | undefined, wit.Revision] {
@@ -141,7 +143,8 @@ class Cache implements wit.Cache {
   }
 
   limit(key: string, action: wit.LimitAction, { rate }: { rate?: wit.Rate }): wit.LimitOutcome {
-    return limit(this.#name, key, action, rate);
+    const perform = () => limit(this.#name, key, action, rate);
+    return action.tag === "reset" ? deleting(perform) : perform();
   }
 
   [Symbol.dispose](): void {

@@ -55,8 +55,22 @@ export function refuse(why: string): never {
   fail(failure("invalid", why));
 }
 
+const IS_DOWN = "the store is down: end the outage with `setOutage(false)`";
+
 export function checkAvailable(): void {
-  if (store.isDown) fail(failure("unavailable", "the store is down: end the outage with `setOutage(false)`"));
+  if (store.isDown) fail(failure("unavailable", IS_DOWN));
+}
+
+/** A host repeats a deletion that an outage has failed. So the deletion takes effect, although its call fails. */
+export function deleting<T>(perform: () => T): T {
+  if (!store.isDown) return perform();
+  store.isDown = false;
+  try {
+    perform();
+  } finally {
+    store.isDown = true;
+  }
+  fail({ ...failure("unavailable", IS_DOWN), mayHaveHappened: true });
 }
 
 export function checkLimit(what: string, count: number, most: number): void {

@@ -5,6 +5,8 @@ The resources have the functions of the bindings, raise this package's errors, a
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from fractions import Fraction
 from typing import NamedTuple
@@ -98,6 +100,20 @@ class Store:
     def reach(self) -> None:
         if not self.is_available:
             raise unavailable("the store does not answer: the test simulates an outage")
+
+    @contextmanager
+    def deleting(self) -> Iterator[None]:
+        """A host repeats a deletion that an outage has failed. So the deletion takes effect, although its call fails."""
+        was_available, self.is_available = self.is_available, True
+        try:
+            yield
+        finally:
+            self.is_available = was_available
+        try:
+            self.reach()
+        except UnavailableError as error:
+            error.may_have_happened = True
+            raise
 
 
 store = Store()

@@ -87,23 +87,28 @@ class Cache(Resource):
         return [_time_to_live(store.entries.get(address)) for address in self._reach(keys, options.content)]
 
     def delete(self, keys: list[str], options: wit.EntryOptions) -> int:
-        return sum(map(_remove, self._reach(keys, options.content)))
+        addresses = self._addresses(keys, options.content)
+        if not addresses:
+            return 0
+        with store.deleting():
+            return sum(map(_remove, addresses))
 
+    @store.deleting()
     def delete_pattern(self, pattern: str) -> int:
         check_size(len(pattern.encode()), 1024, "pattern")
         matcher = _compile(pattern)
-        store.reach()
         addresses = {*store.entries, *store.claims, *store.failures}
         return sum(_remove(address) for address in addresses if address.cache == self.name and matcher.fullmatch(address.key))
 
+    @store.deleting()
     def clear(self) -> int:
         count = self.delete_pattern("*")
         store.full_at = {bucket: at for bucket, at in store.full_at.items() if bucket.cache != self.name}
         return count
 
+    @store.deleting()
     def invalidate_tag(self, tag: str) -> bool:
         check_tags([tag])
-        store.reach()
         for address, claim in store.claims.items():
             if address.cache == self.name:
                 claim.invalidated.add(tag)

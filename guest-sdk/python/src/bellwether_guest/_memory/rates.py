@@ -24,10 +24,11 @@ def limit(cache: str, key: str, action: object, given: wit.Rate | None) -> wit.L
     cost = action.value if isinstance(action, (wit.LimitAction_Take, wit.LimitAction_Peek)) else 0
     if cost > rate.capacity:
         raise InvalidError(f"the cost {cost} is above the capacity {rate.capacity}: give a smaller cost or a larger capacity")
-    store.reach()
     bucket = Bucket(cache, key, rate)
     if isinstance(action, wit.LimitAction_Reset):
-        store.full_at.pop(bucket, None)
+        with store.deleting():
+            store.full_at.pop(bucket, None)
+    store.reach()
     full_at = store.full_at.get(bucket, Fraction(store.now))
     units = rate.capacity - (full_at - store.now) / interval
     lacking = max(cost - units, Fraction(0))
