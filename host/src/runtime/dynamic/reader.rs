@@ -1,6 +1,7 @@
 //! Reads the arguments of a call from JSON.
 //!
-//! The type leads the reader, so JSON that is nested deeper than its type is refused at its first surplus bracket.
+//! The type leads the reader, so JSON that is nested deeper than its type is refused at its first surplus bracket. In the place of an
+//! integer, it is skipped without recursion and then refused.
 
 use std::fmt;
 
@@ -8,6 +9,7 @@ use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 use wasmtime::component::Val;
 
 use super::types::ValueType;
@@ -195,7 +197,14 @@ impl<'de> DeserializeSeed<'de> for Value<'_, '_> {
     type Value = Val;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Val, D::Error> {
-        if matches!(self.0, ValueType::Option(_)) { json.deserialize_option(self) } else { json.deserialize_any(self) }
+        use ValueType::{S8, S16, S32, S64, U8, U16, U32, U64};
+
+        match self.0 {
+            ValueType::Option(_) => json.deserialize_option(self),
+            // The parser would round a fraction before a visitor sees it.
+            S8 | U8 | S16 | U16 | S32 | U32 | S64 | U64 => self.whole_number(<&RawValue>::deserialize(json)?.get()),
+            _ => json.deserialize_any(self),
+        }
     }
 }
 
@@ -204,6 +213,19 @@ impl Value<'_, '_> {
     fn made<E: Error>(self, value: Option<Val>) -> Result<Val, E> {
         let value = value.ok_or_else(|| E::custom(format!("expected {}", expected(self.0))))?;
         self.1.take(size_of::<Val>()).map(|()| value)
+    }
+
+    fn whole_number<E: Error>(self, json: &str) -> Result<Val, E> {
+        let number = if !json.starts_with('"') {
+            json.parse().ok().or_else(|| without_fraction(json))
+        } else if matches!(self.0, ValueType::S64 | ValueType::U64) {
+            let text = serde_json::from_str::<String>(json).unwrap_or_default();
+            text.parse().ok().filter(|number: &i128| number.to_string() == text)
+        } else {
+            None
+        };
+        let value = number.and_then(|number| integer(self.0, number));
+        self.made(value)
     }
 
     fn list<'de, A: SeqAccess<'de>>(&mut self, mut list: A) -> Result<Option<Val>, A::Error> {
@@ -271,13 +293,12 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
         self.made(value)
     }
 
-    #[allow(clippy::cast_possible_truncation, reason = "the number is whole, and small enough")]
     fn visit_f64<E: Error>(self, number: f64) -> Result<Val, E> {
         let value = match self.0 {
             ValueType::F64 => Some(Val::Float64(number)),
             // A cast would round a second time, which changes a few numbers.
             ValueType::F32 => format!("{number:e}").parse().ok().filter(|_| number.abs() <= MAX_F32).map(Val::Float32),
-            ty => integer(ty, number as i128).filter(|_| number.fract() == 0.0 && number.abs() < INEXACT),
+            _ => None,
         };
         self.made(value)
     }
@@ -287,9 +308,6 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
         let value = match self.0 {
             ValueType::String => Some(Val::String(self.1.own(text)?)),
             ValueType::Char => text.parse().ok().map(Val::Char),
-            ValueType::S64 | ValueType::U64 => {
-                text.parse().ok().filter(|number: &i128| number.to_string() == text).and_then(|number| integer(self.0, number))
-            }
             ValueType::F32 if is_special => text.parse().ok().map(Val::Float32),
             ValueType::F64 if is_special => text.parse().ok().map(Val::Float64),
             ValueType::Bytes => {
@@ -347,6 +365,19 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
         };
         self.made(value)
     }
+}
+
+/// A whole number that is written with a point or an exponent, such as `2.0` or `2e3`.
+#[allow(clippy::cast_possible_truncation, reason = "the number is whole, and small enough")]
+fn without_fraction(json: &str) -> Option<i128> {
+    let number = json.parse::<f64>().ok().filter(|number| number.abs() < INEXACT)?;
+    let (digits, exponent) = json.split_once(['e', 'E']).unwrap_or((json, "0"));
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let from_last = || fraction.bytes().rev().chain(whole.trim_start_matches('-').bytes().rev());
+    let Some(zeros) = from_last().position(|digit| digit != b'0') else { return Some(0) };
+    // The exponent has to move the point behind the last digit that is not 0.
+    let needed = i64::try_from(fraction.len()).ok()? - i64::try_from(zeros).ok()?;
+    (exponent.parse::<i64>().ok()? >= needed).then_some(number as i128)
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a float has the nearest value")]

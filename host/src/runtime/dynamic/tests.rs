@@ -107,6 +107,16 @@ fn number_that_would_change_is_refused() {
         (T::U8, "256"),
         (T::U8, "-1"),
         (T::U32, "1.5"),
+        (T::U64, "4503599627370497.5"),
+        (T::U8, "1.00000000000000000001"),
+        (T::S32, "-0.99999999999999999999"),
+        (T::S64, "1e-400"),
+        (T::U16, "15e-1"),
+        (T::U16, "1e-99999999999999999999"),
+        (T::U16, "[[1]]"),
+        (T::U16, "null"),
+        (T::Bytes, "[1.00000000000000000001]"),
+        (T::Option(Box::new(T::U32)), "1.00000000000000000001"),
         (T::U32, r#""7""#),
         (T::U64, "18446744073709551616"),
         (T::U64, "9007199254740993.0"),
@@ -117,7 +127,9 @@ fn number_that_would_change_is_refused() {
     ] {
         assert!(read(&ty, json).unwrap_err().why.starts_with("expected a"), "{ty:?} {json}");
     }
-    assert_eq!(read(&T::U64, "2e3").unwrap(), Val::U64(2000));
+    for (json, number) in [("2e3", 2000), ("2.000", 2), ("-1.50E+1", -15), ("1200e-2", 12), ("-0", 0), ("0.0e-400", 0)] {
+        assert_eq!(read(&T::S64, json).unwrap(), Val::S64(number), "{json}");
+    }
 }
 
 #[test]
