@@ -69,7 +69,11 @@ pub fn decode_strict<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T,
     if let Some((what, _)) = codec::split_exact(bytes) {
         return Err(cannot_keep(what));
     }
-    let value = decode::<T>(bytes).map_err(|why| why.to_string())?;
+    if_whole(decode::<T>(bytes).map_err(|why| why.to_string())?, bytes)
+}
+
+/// The value, unless it has lost or changed a part of the bytes that it was read from.
+fn if_whole<T: Serialize>(value: T, bytes: &[u8]) -> Result<T, String> {
     match codec::described_loss(bytes, &encode(&value).map_err(|why| why.to_string())?) {
         None => Ok(value),
         Some((loss, how)) => {
@@ -79,11 +83,10 @@ pub fn decode_strict<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T,
     }
 }
 
-/// [`decode`] for a [`Serializer`](crate::Serializer) without a schema. `T` is a type for any value, such as [`Value`]. A struct would drop
-/// the fields that it lacks: use [`decode_strict`] for that.
+/// [`decode`] for a [`Serializer`](crate::Serializer) without a schema. `T` is a type for any value, such as [`Value`].
 ///
-/// It refuses the tags, bytes, NaN and infinities that `T` would lose. It also refuses an integer under -2^63, which other formats turn
-/// into bytes or a float, and the exact forms of Python and TypeScript.
+/// It refuses all that [`decode_strict`] refuses, and names the tags, bytes, NaN and infinities that `T` would lose. It also refuses an
+/// integer under -2^63, which other formats turn into bytes or a float.
 ///
 /// # Errors
 /// The text for the serializer's caller. It names the item.
@@ -103,7 +106,7 @@ pub fn decode_lossless<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<
             return Err(cannot_keep(item));
         }
     }
-    value.map_err(|why| format!("{why}: store plain data, or choose the serializer `cbor`"))
+    if_whole(value.map_err(|why| format!("{why}: store plain data, or choose the serializer `cbor`"))?, bytes)
 }
 
 fn cannot_keep(item: &str) -> String {
@@ -213,6 +216,16 @@ mod tests {
             assert!(why.contains(expected) && why.contains("Order"), "{why}");
         }
         assert!(strict(r#"{"id": 1, "price": 9007199254740993}"#).is_err(), "no `f64` has this number");
+    }
+
+    #[test]
+    fn lossless_decoding_refuses_what_a_struct_or_a_map_would_lose() {
+        let cbor = |json: &str| bellwether::cbor::from_json(json.as_bytes()).unwrap();
+        let paid = cbor(r#"{"price": 1, "id": 1, "paid": true}"#);
+        assert!(decode_lossless::<Order>(&paid).unwrap_err().contains("`.paid` is lost"));
+        assert!(decode_lossless::<BTreeMap<String, f32>>(&cbor(r#"{"a": 0.1}"#)).unwrap_err().contains("`.a` is changed"));
+        assert!(decode_lossless::<Value>(&paid).is_ok() && decode_lossless::<BTreeMap<String, Value>>(&paid).is_ok());
+        assert!(decode_lossless::<Order>(&cbor(r#"{"price": 1, "id": 1}"#)).is_ok());
     }
 
     #[test]

@@ -66,7 +66,7 @@ fn write<T: Serialize + DeserializeOwned>(value: &[u8]) -> Result<Vec<u8>, Strin
 }
 
 fn write_dropping<T: Serialize + DeserializeOwned>(value: &[u8]) -> Result<Vec<u8>, String> {
-    postcard::to_allocvec(&cbor::decode_lossless::<T>(value)?).map_err(|why| why.to_string())
+    postcard::to_allocvec(&cbor::decode::<T>(value).map_err(|why| why.to_string())?).map_err(|why| why.to_string())
 }
 
 fn read<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {
