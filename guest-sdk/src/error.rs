@@ -35,12 +35,13 @@ pub enum Error {
     /// The stored bytes cannot be read: they are damaged, not from bellwether, from a later version, or written through other stages.
     #[error("corrupt: {0}")]
     Corrupt(String),
-    /// A value could not be encoded as CBOR, because its `Serialize` returned an error. No call was made.
+    /// A value could not be encoded as CBOR, because its `Serialize` returned an error, or because an update would lose stored data.
+    /// Nothing was written.
     #[error("a value of type {type_name} could not be encoded: {why}")]
     Encode {
         /// The value's type.
         type_name: &'static str,
-        /// The error of its `Serialize`.
+        /// The error of its `Serialize`, or what would be lost.
         why: String,
     },
     /// An entry holds a value of another type than the requested one.

@@ -20,7 +20,7 @@ impl Cache {
     /// The entry keeps its expiry. It also keeps its tags, unless this handle [has tags](Cache::with_tags). A stale value counts as a value.
     ///
     /// To a reader of `T`, an update is a `get` and a `set`. Beyond that, it keeps the fields that `T` ignores, and the stored form of
-    /// what the function does not change. [`Replace`](crate::Replace) keeps neither.
+    /// what the function does not change. It fails if it cannot keep such a field. [`Replace`](crate::Replace) keeps neither.
     ///
     /// ```
     /// # use bellwether_guest::{Cache, Result};
@@ -114,7 +114,7 @@ impl Cache {
             let (old, original) = value.as_deref().map(|stored| self.format.decode_original(stored)).transpose()?.unzip();
             let result = function(old);
             let original = original.flatten().filter(|_| !result.replaces_whole_value());
-            let set = |value| self.format.encode_update(value, original, &self.name).map(wit::Change::Set);
+            let set = |value| self.format.encode_update(value, original).map(wit::Change::Set);
             let (change, expire) = match result.as_change() {
                 Change::Set(value) => (set(value)?, None),
                 Change::SetFor(value, expire) => (set(value)?, Some(expire)),

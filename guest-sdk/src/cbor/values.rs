@@ -4,7 +4,7 @@ use std::any::type_name;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use bellwether_cbor::{self as codec, Doubt, Format, Original};
+use bellwether_cbor::{self as codec, Format, Original};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -12,7 +12,7 @@ use super::{Value, decode_as, encode_error};
 use crate::error::{Error, Result};
 use crate::log;
 
-/// The most warnings of an instance. Other programs choose the names of the fields.
+/// The most warnings of an instance. A path can have the keys of a map.
 const MAX_WARNINGS: usize = 100;
 
 thread_local! {
@@ -31,8 +31,15 @@ impl ValueFormat {
         Ok(codec::encode(value, self.of::<T>()).map_err(encode_error::<T>)?.bytes)
     }
 
-    /// The same, and fails if the result cannot be read back.
-    pub(crate) fn encode_readable<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>> {
+    /// The same for a computed value. `None` unless the result reads back unchanged. The host never sees the reason, so it is logged here.
+    pub(crate) fn encode_computed<T: Serialize + DeserializeOwned>(self, value: &T, cache: &str) -> Option<Vec<u8>> {
+        let read = |bytes: &[u8]| codec::decode(bytes, self.of::<T>()).map(|(value, _)| value);
+        let encoded = codec::encode_whole(value, self.of::<T>(), read);
+        encoded.map(|encoded| encoded.bytes).map_err(|why| warn(cache, &encode_error::<T>(why))).ok()
+    }
+
+    /// The same for an update. It fails if the result cannot be read back.
+    fn encode_readable<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>> {
         let read = |bytes: &[u8]| codec::decode(bytes, self.of::<T>()).map(|(value, _)| value);
         Ok(codec::encode_readable(value, self.of::<T>(), read).map_err(encode_error::<T>)?.bytes)
     }
@@ -56,11 +63,10 @@ impl ValueFormat {
         self,
         value: &T,
         original: Option<Original<'_>>,
-        cache: &str,
     ) -> Result<Vec<u8>> {
         let whole = self.encode_readable(value)?;
-        let (read, warn) = (|bytes: &[u8]| self.decode::<T>(bytes).ok(), |doubt| warn(cache, &doubt));
-        Ok(original.and_then(|original| original.merge(&whole, read, warn)).unwrap_or(whole))
+        let Some(original) = original else { return Ok(whole) };
+        original.merge(&whole, |bytes| self.decode::<T>(bytes).ok()).map_err(encode_error::<T>)
     }
 
     fn of<T: ?Sized>(self) -> Format {
@@ -70,9 +76,9 @@ impl ValueFormat {
     }
 }
 
-/// Writes to the guest's log, once for each cache and field.
-fn warn(cache: &str, doubt: &Doubt) {
-    let line = format!("warning: in the cache {cache:?}, {doubt}");
+/// Writes to the guest's log, once for each cache and reason.
+fn warn(cache: &str, why: &Error) {
+    let line = format!("warning: in the cache {cache:?}, a computed value is not stored: {why}");
     if WARNINGS.with_borrow_mut(|logged| logged.len() < MAX_WARNINGS && logged.insert(line.clone())) {
         log::line(&line);
     }
@@ -88,19 +94,18 @@ mod tests {
     use crate::blocking::Cache;
 
     #[test]
-    fn update_warns_once_of_each_field_that_it_drops_up_to_a_limit() {
-        #[derive(Serialize, serde::Deserialize)]
-        struct Item {
-            n: u8,
-        }
+    fn computed_value_that_would_change_is_returned_and_not_stored_with_few_warnings() {
+        type Nested = BTreeMap<String, Option<Option<u8>>>;
         let cache = Cache::open("baskets").unwrap();
-        let lose = |field: &str| {
-            cache.set("a", &[BTreeMap::from([("n", 0), (field, 7)])]).unwrap();
-            cache.update("a", |_: Option<Vec<Item>>| vec![Item { n: 1 }]).unwrap();
+        let compute = |value: Nested| {
+            assert_eq!(cache.get_or_insert_with("a", || value.clone()), Ok(value));
+            assert_eq!(cache.exists("a"), Ok(false));
             WARNINGS.with_borrow(|logged| logged.iter().cloned().collect::<Vec<_>>())
         };
-        assert_eq!(lose("coupon"), lose("coupon"));
-        assert!(matches!(&lose("coupon")[..], [line] if line.contains("\"baskets\"") && line.contains("`[].coupon`")));
-        assert_eq!((0..2 * MAX_WARNINGS).map(|n| lose(&format!("field{n}")).len()).max(), Some(MAX_WARNINGS));
+        let value = || Nested::from([("coupon".to_owned(), Some(None))]);
+        assert_eq!(compute(value()), compute(value()));
+        assert!(matches!(&compute(value())[..], [line] if line.contains("\"baskets\"") && line.contains("another variant")));
+        (0..2 * MAX_WARNINGS).for_each(|n| drop(ValueFormat { is_json: false }.encode_computed(&value(), &n.to_string())));
+        assert_eq!(compute(value()).len(), MAX_WARNINGS);
     }
 }

@@ -706,7 +706,6 @@ fn visit_negative<'de, V: Visitor<'de>>(n: u128, visitor: V) -> Result<V::Value,
     }
 }
 
-/// Strings are not quoted, because errors end up in logs.
 #[cold]
 fn unexpected(head: Header, expected: &dyn de::Expected) -> Fault {
     let found = match head {

@@ -48,8 +48,9 @@ enum Place {
 
 /// Writes a value as one data item.
 pub(super) fn write<T: Serialize + ?Sized>(value: &T, form: Form, buffers: Buffers) -> Result<Encoded, Fault> {
-    let out = Encoded { bytes: Vec::with_capacity(128), has_raw_json: false, beyond_json: false, choice: Choice::None };
-    let mut writer = Writer { out, form, buffers, place: Place::Plain, choice: Cell::new(Choice::None), depth: 0 };
+    let out =
+        Encoded { bytes: Vec::with_capacity(128), has_raw_json: false, beyond_json: false, form, choice: Choice::None, types: 0 };
+    let mut writer = Writer { out, buffers, place: Place::Plain, choice: Cell::new(Choice::None), depth: 0 };
     value.serialize(&mut writer)?;
     Ok(Encoded { choice: writer.choice.get(), ..writer.out })
 }
@@ -62,7 +63,10 @@ pub struct Encoded {
     pub has_raw_json: bool,
     /// Whether it has byte strings, or map keys that are not text.
     pub(super) beyond_json: bool,
+    pub(super) form: Form,
     pub(super) choice: Choice,
+    /// A sum over what the bytes do not show: the names of the structs, and each `Some`. Only with [`Buffers::Ignored`].
+    pub(super) types: u64,
 }
 
 /// The least certain choice that a writer has made between the forms of a type.
@@ -79,7 +83,6 @@ type Written = Result<(), Fault>;
 
 struct Writer {
     out: Encoded,
-    form: Form,
     buffers: Buffers,
     /// That of the present item.
     place: Place,
@@ -90,6 +93,14 @@ struct Writer {
 impl Writer {
     fn choose(&self, choice: Choice) {
         self.choice.set(self.choice.get().max(choice));
+    }
+
+    #[inline]
+    fn note_type(&mut self, name: &str) {
+        if self.buffers == Buffers::Ignored {
+            let hash = name.bytes().fold(1_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+            self.out.types = self.out.types.wrapping_add(hash);
+        }
     }
 
     #[inline]
@@ -143,7 +154,7 @@ impl Writer {
     }
 
     fn key<T: Serialize + ?Sized>(&mut self, key: &T, place: Place) -> Written {
-        if self.form == Form::Marked && !is_bare::<T>() {
+        if self.out.form == Form::Marked && !is_bare::<T>() {
             self.head(Header::Tag(MARK))?;
         }
         let start = self.out.bytes.len();
@@ -153,7 +164,7 @@ impl Writer {
         }
         self.out.beyond_json = true;
         // The buffer does not turn text back into a number. Such a key stays as it is, so that `json` refuses it.
-        match (self.form, self.place.max(place)) {
+        match (self.out.form, self.place.max(place)) {
             (Form::Json, Place::Buffered) => self.choose(Choice::Compact),
             (Form::Json, _) => self.quote(start)?,
             _ => {}
@@ -219,10 +230,10 @@ impl<'a> Serializer for &'a mut Writer {
     widen!(serialize_u64: serialize_u8 u8, serialize_u16 u16, serialize_u32 u32);
 
     fn is_human_readable(&self) -> bool {
-        if self.form == Form::Compact {
+        if self.out.form == Form::Compact {
             self.choose(if self.place == Place::Plain { Choice::Compact } else { Choice::Guessed });
         }
-        self.place != Place::Plain || self.form != Form::Compact
+        self.place != Place::Plain || self.out.form != Form::Compact
     }
 
     #[inline]
@@ -250,7 +261,7 @@ impl<'a> Serializer for &'a mut Writer {
 
     fn serialize_f32(self, value: f32) -> Written {
         // Other programs expect 0.1 in JSON, not 0.10000000149011612.
-        let short = (self.form == Form::Json).then(|| value.to_string().parse::<f64>().ok()).flatten();
+        let short = (self.out.form == Form::Json).then(|| value.to_string().parse::<f64>().ok()).flatten();
         #[allow(clippy::cast_possible_truncation, reason = "the reader rounds in the same way")]
         let short = short.filter(|&short| (short as f32).to_bits() == value.to_bits());
         self.serialize_f64(short.unwrap_or(value.into()))
@@ -278,7 +289,7 @@ impl<'a> Serializer for &'a mut Writer {
 
     fn serialize_bytes(self, bytes: &[u8]) -> Written {
         self.out.beyond_json = true;
-        if self.form == Form::Json { self.collect_seq(bytes) } else { self.string(Header::Bytes(Some(bytes.len())), bytes) }
+        if self.out.form == Form::Json { self.collect_seq(bytes) } else { self.string(Header::Bytes(Some(bytes.len())), bytes) }
     }
 
     fn serialize_none(self) -> Written {
@@ -286,6 +297,7 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
+        self.note_type("");
         value.serialize(self)
     }
 
@@ -293,7 +305,8 @@ impl<'a> Serializer for &'a mut Writer {
         self.head(Header::Simple(simple::NULL))
     }
 
-    fn serialize_unit_struct(self, _: &'static str) -> Written {
+    fn serialize_unit_struct(self, name: &'static str) -> Written {
+        self.note_type(name);
         self.serialize_unit()
     }
 
@@ -301,7 +314,8 @@ impl<'a> Serializer for &'a mut Writer {
         self.serialize_str(variant)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Written {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Written {
+        self.note_type(name);
         value.serialize(self)
     }
 
@@ -320,7 +334,7 @@ impl<'a> Serializer for &'a mut Writer {
 
     #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Container<'a>, Fault> {
-        if self.form == Form::Marked {
+        if self.out.form == Form::Marked {
             self.head(Header::Tag(MARK))?;
         }
         self.open(Header::Array(length))
@@ -356,6 +370,7 @@ impl<'a> Serializer for &'a mut Writer {
 
     #[inline]
     fn serialize_struct(self, name: &'static str, length: usize) -> Result<Container<'a>, Fault> {
+        self.note_type(name);
         self.out.has_raw_json |= name == RAW_JSON;
         self.open(Header::Map(Some(length)))
     }

@@ -10,7 +10,7 @@ use super::Fault;
 use super::items::{Parts, put};
 
 /// The starts of version 1 of the exact forms. The value follows.
-const PYTHON: &[u8] = b"\xd8\x1b\x85\x66python\x01\xe0\xd8\x1d\x00";
+pub(super) const PYTHON: &[u8] = b"\xd8\x1b\x85\x66python\x01\xe0\xd8\x1d\x00";
 pub(super) const TYPESCRIPT: &[u8] = b"\x85\xe0\xd8\x1d\x00\x6atypescript\x01";
 
 /// The tag of an array with the name of a class, and the parts of an object.

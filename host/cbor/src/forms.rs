@@ -33,8 +33,29 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, format: Format) -> Result<Encode
     }
 }
 
-/// Writes a value in the first form that `read` gives back unchanged: all compact, as by [`encode`], or all text. If none does, it takes
-/// the one that loses least. An untagged enum that cannot read a field falls back to a variant without it, for example.
+/// Writes a computed value in the first form that `read` gives back unchanged: all compact, as by [`encode`], or all text.
+///
+/// # Errors
+/// If the value's `Serialize` fails, or there is no such form. A hit would then differ from the miss.
+pub fn encode_whole<T: Serialize + DeserializeOwned>(
+    value: &T,
+    format: Format,
+    read: impl Fn(&[u8]) -> Result<T, Fault>,
+) -> Result<Encoded, Fault> {
+    let (written, is_whole) = choose(value, format, &read)?;
+    if is_whole {
+        return Ok(written);
+    }
+    let text = |value| write(value, Form::Text, Buffers::Ignored).map(|text| text.bytes);
+    let copy = read(&written.bytes)?;
+    let (original, copy) = (text(value)?, text(&copy)?);
+    let what = crate::loss(&original, &copy).or_else(|| crate::difference(&original, &copy));
+    let what = what.map_or_else(|| "a part becomes another variant".to_owned(), |difference| difference.to_string());
+    Err(Fault::new(format_args!("{what} when it is read back: make its `Serialize` and `Deserialize` agree")))
+}
+
+/// The same for the result of an update, which can have fields that only other programs read. If no form comes back unchanged, it takes the
+/// one that loses least. An untagged enum that cannot read a field falls back to a variant without it, for example.
 ///
 /// # Errors
 /// If the value's `Serialize` fails, or `read` accepts no form.
@@ -43,28 +64,40 @@ pub fn encode_readable<T: Serialize + DeserializeOwned>(
     format: Format,
     read: impl Fn(&[u8]) -> Result<T, Fault>,
 ) -> Result<Encoded, Fault> {
+    Ok(choose(value, format, &read)?.0)
+}
+
+/// The best form, and whether it comes back unchanged.
+fn choose<T: Serialize + DeserializeOwned>(
+    value: &T,
+    format: Format,
+    read: &impl Fn(&[u8]) -> Result<T, Fault>,
+) -> Result<(Encoded, bool), Fault> {
     let compact = write_compactly(value, format, Buffers::Ignored)?;
-    let is_text_form =
-        compact.choice == Choice::None && (format == Format::Cbor || format == Format::Json && !compact.beyond_json);
-    let original = if is_text_form { Contents::count(&compact.bytes) } else { Contents::of(value)? };
-    if decode_unmixed::<T>(&compact.bytes, format).is_some_and(|copy| Contents::of(&copy).is_ok_and(|copy| copy == original)) {
-        return Ok(compact);
+    let is_text_form = compact.form == Form::Compact && compact.choice == Choice::None;
+    let original = if is_text_form { Contents::count(&compact) } else { Contents::of(value)? };
+    if let Some(copy) = decode_unmixed::<T>(&compact.bytes, format)
+        && let Ok(copy) = Contents::of(&copy)
+        && copy == original
+    {
+        return Ok((compact, true));
     }
     let read_back = |written: Result<Encoded, Fault>| {
         let written = written?;
         Ok::<_, Fault>((Contents::of(&read(&written.bytes)?)?, written))
     };
     let guessed = match read_back(write_compactly(value, format, Buffers::Assumed)) {
-        Ok((copy, guessed)) if copy == original => return Ok(guessed),
+        Ok((copy, guessed)) if copy == original => return Ok((guessed, true)),
         other => other,
     };
-    match (guessed, read_back(write(value, text_form(format), Buffers::Ignored))) {
-        (Ok((first, _)), Ok((second, text))) if second == original || second.size() > first.size() => Ok(text),
-        (Ok((_, written)), _) | (_, Ok((_, written))) => Ok(written),
+    let (copy, written) = match (guessed, read_back(write(value, text_form(format), Buffers::Ignored))) {
+        (Ok((first, _)), Ok(text)) if text.0 == original || text.0.size() > first.size() => text,
+        (Ok(readable), _) | (_, Ok(readable)) => readable,
         (Err(why), Err(_)) => {
-            Err(Fault::new(format_args!("it cannot be read back ({why}): make its `Serialize` and `Deserialize` agree")))
+            return Err(Fault::new(format_args!("it cannot be read back ({why}): make its `Serialize` and `Deserialize` agree")));
         }
-    }
+    };
+    Ok((written, copy == original))
 }
 
 /// Writes the compact form if the format can hold it.
@@ -84,23 +117,26 @@ fn text_form(format: Format) -> Form {
 
 /// How often each byte occurs in the text form of a value. That compares values without `PartialEq`, in any order of their hash maps.
 #[derive(PartialEq)]
-struct Contents([usize; 256]);
+struct Contents {
+    counts: [usize; 256],
+    types: u64,
+}
 
 impl Contents {
     fn of<T: Serialize>(value: &T) -> Result<Self, Fault> {
-        Ok(Self::count(&write(value, Form::Text, Buffers::Ignored)?.bytes))
+        Ok(Self::count(&write(value, Form::Text, Buffers::Ignored)?))
     }
 
-    fn count(text_form: &[u8]) -> Self {
+    fn count(text_form: &Encoded) -> Self {
         let mut counts = [0; 256];
-        for &byte in text_form {
+        for &byte in &text_form.bytes {
             counts[usize::from(byte)] += 1;
         }
-        Self(counts)
+        Self { counts, types: text_form.types }
     }
 
     fn size(&self) -> usize {
-        self.0.iter().sum()
+        self.counts.iter().sum()
     }
 }
 

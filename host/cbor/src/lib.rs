@@ -9,6 +9,8 @@
 
 use std::fmt::Display;
 
+use serde::de::{Expected, Unexpected};
+
 mod address;
 mod change;
 mod decode;
@@ -26,9 +28,9 @@ pub use decode::decode;
 pub use difference::{Difference, DifferenceKind, described_loss, difference, is_field_name, loss};
 pub use encode::Encoded;
 pub use exact::{plain_form, split_exact};
-pub use forms::{encode, encode_readable};
+pub use forms::{encode, encode_readable, encode_whole};
 pub use items::{BELOW_I64, restore_tags, special_items, tag_name};
-pub use merge::{Doubt, Original};
+pub use merge::Original;
 pub use update::{AsChange, Change, Replace};
 
 /// What a cache stores its values as.
@@ -85,15 +87,45 @@ impl serde::ser::Error for Fault {
     }
 }
 
+/// Errors end up in logs, so they have the kind of a stored item, and not its content.
 impl serde::de::Error for Fault {
-    fn invalid_type(found: serde::de::Unexpected<'_>, expected: &dyn serde::de::Expected) -> Self {
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         quoted_keys::note_type(found);
-        Self::new(format_args!("invalid type: {found}, expected {expected}"))
+        Self::new(format_args!("invalid type: {}, expected {expected}", without_content(found)))
+    }
+
+    fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        Self::new(format_args!("invalid value: {}, expected {expected}", without_content(found)))
+    }
+
+    fn unknown_variant(_: &str, expected: &'static [&'static str]) -> Self {
+        Self::new(format_args!("unknown variant, expected one of {expected:?}"))
+    }
+
+    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
+        let field = if is_field_name(field) { field } else { "*" };
+        Self::new(format_args!("unknown field `{field}`, expected one of {expected:?}"))
     }
 
     fn custom<T: Display>(why: T) -> Self {
-        let fault = Self::new(why);
-        quoted_keys::note_message(&fault.0);
-        fault
+        let why = why.to_string();
+        quoted_keys::note_message(&why);
+        // The numeric enums of `serde_repr` write this message themselves, with the stored number.
+        match why.strip_prefix("invalid value: ").and_then(|rest| rest.rsplit_once(", expected ")) {
+            Some((_, expected)) => Self::new(format_args!("invalid value, expected {expected}")),
+            None => Self::new(why),
+        }
     }
+}
+
+fn without_content(found: Unexpected<'_>) -> Unexpected<'_> {
+    Unexpected::Other(match found {
+        Unexpected::Bool(_) => "boolean",
+        Unexpected::Unsigned(_) | Unexpected::Signed(_) => "integer",
+        Unexpected::Float(_) => "float",
+        Unexpected::Char(_) | Unexpected::Str(_) => "string",
+        // serde describes an integer of 128 bits like this, with its digits in backticks.
+        Unexpected::Other(what) => what.split_once(" `").map_or(what, |(kind, _)| kind),
+        other => return other,
+    })
 }

@@ -1,10 +1,10 @@
 //! Counts the faults that a cache hides from its callers, and logs them from time to time.
 
+#[cfg(any(test, feature = "component"))]
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bellwether_cbor::Doubt;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
@@ -29,6 +29,7 @@ const NOTIFICATION_DELAY: Duration = Duration::from_secs(2);
 const LATE: Duration = Duration::from_secs(1);
 
 /// The most names for which one kind of warning is logged. Guests choose the names.
+#[cfg(any(test, feature = "component"))]
 const MAX_NAMES: usize = 100;
 
 /// Limits the warnings of all caches of a store, or of one tenant, so that its faults do not hide those of others.
@@ -40,8 +41,6 @@ pub(super) struct Warnings {
     late: RateLimit,
     overdue: RateLimit,
     expired: RateLimit,
-    /// The caches and fields of which the log has said that an update drops them.
-    lost_fields: OncePerName,
     pub(super) long_waits: MentionedNames,
     /// The buckets of which the log has said that they leave out a compressor.
     #[cfg(any(test, feature = "component"))]
@@ -58,6 +57,7 @@ pub(super) struct Warnings {
 pub(super) struct RateLimit(Mutex<(Option<Instant>, u64)>);
 
 /// The names for which a warning was logged.
+#[cfg(any(test, feature = "component"))]
 #[derive(Debug, Default)]
 pub(super) struct OncePerName(Mutex<BTreeSet<String>>);
 
@@ -84,6 +84,7 @@ impl RateLimit {
     }
 }
 
+#[cfg(any(test, feature = "component"))]
 impl OncePerName {
     pub(super) fn is_first(&self, name: &str) -> bool {
         let mut named = lock(&self.0);
@@ -130,13 +131,6 @@ impl Cache {
         Fallback::ExpiredClaim.count();
         if let Some(claims) = self.inner.warnings.expired.record() {
             tracing::warn!(tenant = self.tenant(), cache = self.name(), claims, why, "a claim has expired, so {effect}");
-        }
-    }
-
-    pub(super) fn warn_of_lost_field(&self, doubt: &Doubt) {
-        let (tenant, cache) = (self.tenant(), self.name());
-        if self.inner.warnings.lost_fields.is_first(&format!("{cache} {doubt}")) {
-            tracing::warn!(tenant, cache, "{doubt}");
         }
     }
 

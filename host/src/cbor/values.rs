@@ -1,6 +1,6 @@
 //! How a cache converts its typed values, which depends on its serializer.
 
-use bellwether_cbor::{self as codec, Doubt, Encoded, Format, Original};
+use bellwether_cbor::{self as codec, Encoded, Format, Original};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -22,8 +22,13 @@ impl ValueFormat {
         self.unpack(value, codec::encode(value, self.format()).map_err(type_error)?)
     }
 
-    /// The same, and fails if the result cannot be read back.
-    pub(crate) fn write_readable<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>, Invalid> {
+    /// The same for a computed value. It fails unless the result reads back unchanged.
+    pub(crate) fn write_whole<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>, Invalid> {
+        self.unpack(value, codec::encode_whole(value, self.format(), |bytes| self.decode(bytes)).map_err(type_error)?)
+    }
+
+    /// The same for an update. It fails if the result cannot be read back.
+    fn write_readable<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>, Invalid> {
         self.unpack(value, codec::encode_readable(value, self.format(), |bytes| self.decode(bytes)).map_err(type_error)?)
     }
 
@@ -47,10 +52,10 @@ impl ValueFormat {
         self,
         value: &T,
         original: Option<Original<'_>>,
-        warn: impl FnOnce(Doubt),
     ) -> Result<Vec<u8>, Invalid> {
         let whole = self.write_readable(value)?;
-        Ok(original.and_then(|original| original.merge(&whole, |bytes| self.read::<T>(bytes).ok(), warn)).unwrap_or(whole))
+        let Some(original) = original else { return Ok(whole) };
+        original.merge(&whole, |bytes| self.read::<T>(bytes).ok()).map_err(type_error)
     }
 
     fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, codec::Fault> {

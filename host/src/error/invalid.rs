@@ -213,7 +213,7 @@ pub enum Invalid {
         /// What is wrong with them.
         why: CborFault,
     },
-    /// A value that serde could not turn into CBOR, or CBOR that is not the type asked for.
+    /// A value that serde could not turn into CBOR, CBOR that is not the type asked for, or an update that would lose stored data.
     #[error("the value does not fit its type: {why}")]
     Type {
         /// What serde said.

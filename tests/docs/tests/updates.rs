@@ -56,15 +56,19 @@ impl Client {
     }
 
     fn update<T: Serialize + DeserializeOwned>(&self, change: impl Fn(&mut T)) {
+        self.try_update(change).unwrap();
+    }
+
+    fn try_update<T: Serialize + DeserializeOwned>(&self, change: impl Fn(&mut T)) -> Result<(), String> {
         let function = |old: Option<T>| {
             let mut value = old.unwrap();
             change(&mut value);
             value
         };
         match self {
-            Self::Native(tokio, cache) => tokio.block_on(cache.update("k", function)).unwrap(),
-            Self::Guest(cache) => cache.update("k", function).unwrap(),
-        };
+            Self::Native(tokio, cache) => tokio.block_on(cache.update("k", function)).map(drop).map_err(|why| why.to_string()),
+            Self::Guest(cache) => cache.update("k", function).map(drop).map_err(|why| why.to_string()),
+        }
     }
 }
 
@@ -430,31 +434,29 @@ mod shared_examples {
         a20 a21 a22 a23 a24 a25 a26 a27 a28 a29 a30 a31 a32 a33 a34 a35 a36 a37 a38 a39
     }
 
-    /// Returns false for a type or a change that it does not know.
-    fn update(client: &Client, kind: &str, change: &str) -> bool {
+    fn update(client: &Client, kind: &str, change: &str) -> Result<(), String> {
         match (kind, change) {
-            ("Item", "none") => client.update(|_: &mut Item| {}),
-            ("Item", "count") => client.update(|item: &mut Item| item.n += 1),
-            ("Nested", "count") => client.update(|nested: &mut Nested| nested.n += 1),
-            ("Nested", "count-item") => client.update(|nested: &mut Nested| nested.item.n += 1),
-            ("List", "count") => client.update(|list: &mut List| list.n += 1),
-            ("List", "count-first") => client.update(|list: &mut List| list.items[0].n += 1),
-            ("List", "remove-first") => client.update(|list: &mut List| _ = list.items.remove(0)),
-            ("List", "reverse") => client.update(|list: &mut List| list.items.reverse()),
-            ("List", "add") => client.update(|list: &mut List| list.items.push(ADDED)),
-            ("Map", "count") => client.update(|map: &mut Map| map.n += 1),
-            ("Map", "count-first") => client.update(|map: &mut Map| map.items.get_mut("a").unwrap().n += 1),
-            ("Map", "remove-first") => client.update(|map: &mut Map| _ = map.items.remove("a")),
-            ("Map", "add") => client.update(|map: &mut Map| _ = map.items.insert("z".into(), ADDED)),
-            ("Defaults", "none") => client.update(|_: &mut Defaults| {}),
-            ("Defaults", "count") => client.update(|defaults: &mut Defaults| defaults.n += 1),
-            ("Renamed", "count") => client.update(|renamed: &mut Renamed| renamed.n += 1),
-            ("Account", "count") => client.update(|account: &mut Account| account.n += 1),
-            ("Account", "upgrade") => client.update(|account: &mut Account| account.plan = Plan::Pro),
-            ("WideList", "count") => client.update(|list: &mut Items<Vec<Wide>>| list.n += 1),
-            _ => return false,
+            ("Item", "none") => client.try_update(|_: &mut Item| {}),
+            ("Item", "count") => client.try_update(|item: &mut Item| item.n += 1),
+            ("Nested", "count") => client.try_update(|nested: &mut Nested| nested.n += 1),
+            ("Nested", "count-item") => client.try_update(|nested: &mut Nested| nested.item.n += 1),
+            ("List", "count") => client.try_update(|list: &mut List| list.n += 1),
+            ("List", "count-first") => client.try_update(|list: &mut List| list.items[0].n += 1),
+            ("List", "remove-first") => client.try_update(|list: &mut List| _ = list.items.remove(0)),
+            ("List", "reverse") => client.try_update(|list: &mut List| list.items.reverse()),
+            ("List", "add") => client.try_update(|list: &mut List| list.items.push(ADDED)),
+            ("Map", "count") => client.try_update(|map: &mut Map| map.n += 1),
+            ("Map", "count-first") => client.try_update(|map: &mut Map| map.items.get_mut("a").unwrap().n += 1),
+            ("Map", "remove-first") => client.try_update(|map: &mut Map| _ = map.items.remove("a")),
+            ("Map", "add") => client.try_update(|map: &mut Map| _ = map.items.insert("z".into(), ADDED)),
+            ("Defaults", "none") => client.try_update(|_: &mut Defaults| {}),
+            ("Defaults", "count") => client.try_update(|defaults: &mut Defaults| defaults.n += 1),
+            ("Renamed", "count") => client.try_update(|renamed: &mut Renamed| renamed.n += 1),
+            ("Account", "count") => client.try_update(|account: &mut Account| account.n += 1),
+            ("Account", "upgrade") => client.try_update(|account: &mut Account| account.plan = Plan::Pro),
+            ("WideList", "count") => client.try_update(|list: &mut Items<Vec<Wide>>| list.n += 1),
+            _ => Err(format!("add the type {kind} and the change {change} to this test")),
         }
-        true
     }
 
     fn repeated(value: &Value, repeat: Option<u64>) -> Value {
@@ -468,17 +470,27 @@ mod shared_examples {
     }
 
     #[test]
-    fn update_keeps_what_the_shared_examples_state() {
+    fn update_keeps_what_the_shared_examples_state_and_fails_only_where_it_would_lose_a_field() {
         let examples: Value = serde_json::from_str(include_str!("../../../wit/updates.json")).unwrap();
         for client in Client::all() {
+            let mut failures = Vec::new();
             for row in examples["rows"].as_array().unwrap() {
                 let ([name, kind, change], repeat) =
                     (["name", "type", "change"].map(|key| row[key].as_str().unwrap()), row["repeat"].as_u64());
+                let mut expected = row.get("rust").unwrap_or(&row["result"]);
                 client.set(&repeated(&row["stored"], repeat));
-                assert!(update(&client, kind, change), "{name}: add its type and its change to this test");
-                let (found, expected) = (client.get::<Value>(), repeated(row.get("rust").unwrap_or(&row["result"]), repeat));
-                assert!(found == expected, "{name}: {:.300}", found.to_string());
+                let outcome = update(&client, kind, change);
+                if let Some(path) = expected.as_str() {
+                    assert!(outcome.as_ref().is_err_and(|why| why.contains(path)), "{name}: {outcome:?}");
+                    failures.push(name);
+                    expected = &row["stored"];
+                } else {
+                    assert_eq!(outcome, Ok(()), "{name}");
+                }
+                let found = client.get::<Value>();
+                assert!(found == repeated(expected, repeat), "{name}: {:.300}", found.to_string());
             }
+            assert_eq!(failures, ["list-item-changed", "list-item-removed-among-alike"]);
         }
     }
 }

@@ -5,10 +5,11 @@ use std::cell::OnceCell;
 use ciborium_ll::{Header, simple};
 
 use super::comparison::is_reordered;
+use super::counterparts::Counterparts;
 use super::doubt::{Cause, GivenUp};
 use super::hashing::{QuickMap, QuickSet};
 use super::ignored::{Field, Verdicts};
-use super::pairing;
+use super::{fallbacks, pairing};
 use crate::address;
 use crate::decode::{ARRAY, TEXT};
 use crate::items::{Container, head_of, is_container, offset, put, take_head, take_item, untagged};
@@ -33,6 +34,8 @@ pub(super) struct Merged<'a> {
     /// The fields that were kept because the reader has ignored them.
     kept: Vec<Kept>,
     pub(super) given_up: Vec<GivenUp<'a>>,
+    /// The items that the update has removed or overwritten.
+    pub(super) removed: Vec<Counterparts<'a>>,
 }
 
 /// Where the map of a field begins in the result, then its key and its value, and where the value ends.
@@ -43,6 +46,12 @@ struct Pass<'a, 'v> {
     verdicts: &'v Verdicts<'a>,
     /// The fields that were kept without a verdict.
     unseen: Vec<Field<'a>>,
+    /// The unchanged items that were written as the reader has them, and not as they are stored.
+    replaced: Vec<Counterparts<'a>>,
+    /// The addresses of the stored items that stay, because the reader has only a fallback for them.
+    fallbacks: &'v QuickSet<*const u8>,
+    /// The innermost stored field around the present item.
+    field: Option<Field<'a>>,
     out: Merged<'a>,
 }
 
@@ -53,20 +62,24 @@ type Versions<'a, 'c> = [&'c Container<'a>; 3];
 enum Source<'a> {
     Ignored(&'a [u8]),
     New(&'a [u8]),
-    Versions([&'a [u8]; 3]),
+    Versions(Field<'a>, [&'a [u8]; 2]),
 }
 
 impl<'a> Merged<'a> {
     /// Merges the value of the verdicts.
     pub(super) fn of(keep: Keep, verdicts: &mut Verdicts<'a>, before: &'a [u8], after: &'a [u8]) -> Self {
-        let run = |verdicts: &Verdicts<'a>| {
+        let run = |verdicts: &Verdicts<'a>, fallbacks: &QuickSet<_>| {
             let out = Self { bytes: Vec::with_capacity(verdicts.value.len()), ..Self::default() };
-            let mut pass = Pass { keep, verdicts, unseen: Vec::new(), out };
+            let mut pass = Pass { keep, verdicts, unseen: Vec::new(), replaced: Vec::new(), fallbacks, field: None, out };
             pass.item(verdicts.value, before, after);
-            (pass.out, pass.unseen)
+            (pass.out, pass.unseen, pass.replaced)
         };
-        let (merged, unseen) = run(verdicts);
-        if verdicts.are_ignored(unseen) { merged } else { run(verdicts).0 }
+        let (mut merged, unseen, mut replaced) = run(verdicts, &QuickSet::default());
+        if !verdicts.are_ignored(unseen) {
+            (merged, _, replaced) = run(verdicts, &QuickSet::default());
+        }
+        let found: QuickSet<_> = fallbacks::among(verdicts.reader, after, replaced).iter().map(|it| it.stored.as_ptr()).collect();
+        if found.is_empty() { merged } else { run(verdicts, &found).0 }
     }
 
     /// The ignored fields that were kept, as parts of the result.
@@ -84,10 +97,20 @@ impl<'a> Pass<'a, '_> {
     fn item(&mut self, stored: &'a [u8], before: &'a [u8], after: &'a [u8]) {
         let is_unchanged = before == after;
         let keeps_form = is_unchanged && self.keep != Keep::IgnoredFields;
+        // What is unchanged is a part of `after`, where the search for fallbacks replaces it.
+        let before = if is_unchanged { after } else { before };
+        let item = Counterparts { field: self.field, stored, read: before };
         let whole = if stored == before {
             after
+        } else if is_unchanged && self.fallbacks.contains(&stored.as_ptr()) {
+            stored
         } else if ![stored, before, after].into_iter().all(is_container) {
-            if keeps_form && may_be_form_of(stored, before) { stored } else { after }
+            if keeps_form && may_be_form_of(stored, before) {
+                stored
+            } else {
+                if is_unchanged { &mut self.replaced } else { &mut self.out.removed }.push(item);
+                after
+            }
         } else if keeps_form && is_reordered(stored, before) {
             stored
         } else if is_flat_list(before) && is_reordered(stored, before) {
@@ -96,6 +119,7 @@ impl<'a> Pass<'a, '_> {
         } else if self.containers(stored, before, (!is_unchanged).then_some(after)).is_some() {
             return;
         } else {
+            self.replaced.extend(is_unchanged.then_some(item));
             after
         };
         self.out.bytes.extend_from_slice(whole);
@@ -106,6 +130,7 @@ impl<'a> Pass<'a, '_> {
         let (kept, old, changed) = (Container::of(stored)?, Container::of(before)?, after.and_then(Container::of));
         let new = changed.as_ref().unwrap_or(&old);
         if old.tags != new.tags || old.is_map != new.is_map {
+            self.out.removed.push(Counterparts { field: self.field, stored, read: before });
             return None;
         }
         let merged = match (kept.is_map, old.is_map) {
@@ -116,7 +141,7 @@ impl<'a> Pass<'a, '_> {
         };
         if merged.is_none() {
             let cause = if kept.is_map || old.is_map { Cause::Converted } else { Cause::Unpaired };
-            self.out.given_up.push(GivenUp { cause, stored: vec![stored], before });
+            self.out.given_up.push(GivenUp { cause, stored: vec![stored], before, after: vec![after.unwrap_or(before)] });
         }
         merged
     }
@@ -135,10 +160,11 @@ impl<'a> Pass<'a, '_> {
             let is_unwritten = old == new && old.is_none_or(|old| value != old && !may_be_form_of(value, old));
             let source = match (old, new) {
                 _ if is_unwritten && self.may_be_ignored(Field { map, key, value }) => Source::Ignored(value),
-                (Some(old), Some(new)) => Source::Versions([value, old, new]),
+                (Some(old), Some(new)) => Source::Versions(Field { map, key, value }, [old, new]),
                 (None, Some(new)) => Source::New(new),
                 (_, None) => {
                     dropped.extend((is_unwritten && is_container(value)).then_some(value));
+                    self.out.removed.extend(old.map(|read| Counterparts { field: self.field, stored: value, read }));
                     continue;
                 }
             };
@@ -146,7 +172,7 @@ impl<'a> Pass<'a, '_> {
         }
         // The reader has a key that is not stored, so a dropped record may be there under another name.
         if !dropped.is_empty() && known < before.items.len() / 2 {
-            self.out.given_up.push(GivenUp { cause: Cause::Renamed, stored: dropped, before: written });
+            self.out.given_up.push(GivenUp { cause: Cause::Renamed, stored: dropped, before: written, after: Vec::new() });
         }
         for (at, (key, new)) in after.pairs().enumerate().filter(|(at, _)| is_taken.get(*at) == Some(&false)) {
             let place = new_keys.find(key)?.0;
@@ -170,7 +196,11 @@ impl<'a> Pass<'a, '_> {
                     self.out.bytes.extend_from_slice(value);
                 }
                 Source::New(value) => self.out.bytes.extend_from_slice(value),
-                Source::Versions([stored, before, after]) => self.item(stored, before, after),
+                Source::Versions(field, [before, after]) => {
+                    let outer = self.field.replace(field);
+                    self.item(field.value, before, after);
+                    self.field = outer;
+                }
             }
         }
         Some(())
@@ -215,7 +245,7 @@ impl<'a> Pass<'a, '_> {
             pairing::partners(&before.items, &stored.items).filter(|partners| keeps_forms || partners.is_certain)?.items
         };
         let origins = if is_unchanged {
-            partners.into_iter().map(Some).collect()
+            partners.iter().copied().map(Some).collect()
         } else {
             pairing::origins(&partners, &before.items, &after.items)
         };
@@ -233,10 +263,16 @@ impl<'a> Pass<'a, '_> {
         }
         if is_as_stored {
             self.restore_order(start, first_kept, &stored.items, origins.into_iter().flatten());
-        } else if !is_in_place && origins.contains(&None) {
+        } else if !is_in_place && !is_unchanged {
             let used: QuickSet<_> = origins.iter().flatten().map(|item| item.as_ptr()).collect();
-            let stored = stored.items.iter().copied().filter(|item| !used.contains(&item.as_ptr())).collect();
-            self.out.given_up.push(GivenUp { cause: Cause::Unpaired, stored, before: written });
+            let unused = partners.iter().zip(&before.items).filter(|(item, _)| !used.contains(&item.as_ptr()));
+            let after: Vec<_> = after.items.iter().zip(&origins).filter(|(_, origin)| origin.is_none()).map(|it| *it.0).collect();
+            if after.is_empty() {
+                self.out.removed.extend(unused.map(|(&stored, &read)| Counterparts { field: self.field, stored, read }));
+            } else {
+                let stored = unused.map(|(item, _)| *item).collect();
+                self.out.given_up.push(GivenUp { cause: Cause::Unpaired, stored, before: written, after });
+            }
         }
         Some(())
     }
@@ -268,18 +304,18 @@ impl<'a> Pass<'a, '_> {
 }
 
 /// Finds the keys of a map, with or without their tags.
-struct Keys<'a, 'c> {
+pub(super) struct Keys<'a, 'c> {
     pairs: &'c [[&'a [u8]; 2]],
     index: OnceCell<QuickMap<&'a [u8], usize>>,
 }
 
 impl<'a, 'c> Keys<'a, 'c> {
-    fn of(map: &'c Container<'a>) -> Self {
+    pub(super) fn of(map: &'c Container<'a>) -> Self {
         Self { pairs: map.items.as_chunks().0, index: OnceCell::new() }
     }
 
     /// The position of a key, and its value.
-    fn find(&self, key: &[u8]) -> Option<(usize, &'a [u8])> {
+    pub(super) fn find(&self, key: &[u8]) -> Option<(usize, &'a [u8])> {
         let (key, mut keys) = (untagged(key), self.pairs.iter().map(|[key, _]| untagged(key)));
         let at = if self.pairs.len() <= FEW_KEYS {
             keys.rposition(|own| own.last() == key.last() && own == key)?
@@ -297,7 +333,7 @@ fn is_flat_list(item: &[u8]) -> bool {
 }
 
 /// Whether keys that are no fields were read as other ones, such as the text of a UUID as its bytes.
-fn has_converted_keys(stored: &Container<'_>, before: &Container<'_>) -> bool {
+pub(super) fn has_converted_keys(stored: &Container<'_>, before: &Container<'_>) -> bool {
     let is_field = |key: &[u8]| key.first().is_some_and(|first| first >> 5 == TEXT);
     if stored.items.len() != before.items.len() || stored.pairs().chain(before.pairs()).all(|(key, _)| is_field(key)) {
         return false;
@@ -309,7 +345,7 @@ fn has_converted_keys(stored: &Container<'_>, before: &Container<'_>) -> bool {
 
 /// False if the reader has put another value in the place of the stored one, such as today's date for a null or a 0.
 #[allow(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "the reader's type can be `f32`")]
-fn may_be_form_of(stored: &[u8], read: &[u8]) -> bool {
+pub(super) fn may_be_form_of(stored: &[u8], read: &[u8]) -> bool {
     use Header::{Array, Float, Map, Negative, Positive, Simple, Text};
 
     let number = |head| match head {

@@ -178,7 +178,7 @@ impl Cache {
         for values in values.chunks(CHUNK_CLAIMS) {
             let mut encoded = Vec::with_capacity(values.len());
             for (value, vacancy) in values.iter().zip(vacancies.by_ref()) {
-                match format.write_readable(value) {
+                match format.write_whole(value) {
                     Ok(bytes) => encoded.push((vacancy, Bytes::from(bytes))),
                     Err(why) => unshared.push_mut(vacancy).not_shared(&why.into()),
                 }

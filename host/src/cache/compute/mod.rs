@@ -209,7 +209,7 @@ impl Vacancy {
             Ok((value, expire)) => (value, expire.into()),
             Err(error) => return self.value_despite(&error.to_string()).await.ok_or(ComputeError::Compute(error)),
         };
-        match self.cache.inner.pipeline.value_format().write_readable(&value) {
+        match self.cache.inner.pipeline.value_format().write_whole(&value) {
             Ok(bytes) => self.store_computed(bytes.into(), expire).await,
             Err(why) => {
                 self.not_shared(&why.into());

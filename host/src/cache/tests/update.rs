@@ -114,8 +114,7 @@ async fn update_keeps_what_it_has_not_changed() {
         set: BTreeSet<(u8, u8)>,
     }
     type Row = (Value, fn(&mut Older), Value);
-    let rows: [Row; 8] = [
-        (json!({"list": [{"new": 1}, {"new": 2}]}), |old| drop(old.list.remove(0)), json!({"n": 0, "list": [{"n": 0}]})),
+    let rows: [Row; 6] = [
         (json!({"n": 1, "new": 2}), |old| old.n = 5, json!({"n": 5, "new": 2})),
         (json!({"inner": {"new": 2}}), |old| old.inner.as_mut().unwrap().n = 5, json!({"n": 0, "inner": {"n": 5, "new": 2}})),
         (json!({"inner": {}, "new": 2}), |old| old.inner = None, json!({"n": 0, "new": 2})),
@@ -124,7 +123,6 @@ async fn update_keeps_what_it_has_not_changed() {
             |old| drop(old.list.remove(0)),
             json!({"n": 0, "list": [{"n": 2, "new": 2}]}),
         ),
-        (json!({"list": [{"n": 1, "new": 2}]}), |old| old.list[0].n = 5, json!({"n": 0, "list": [{"n": 5}]})),
         (
             json!({"set": [[2, 1], [1, 2]], "new": 2}),
             |old| _ = old.set.remove(&(1, 2)),
@@ -146,18 +144,30 @@ async fn update_keeps_what_it_has_not_changed() {
 }
 
 #[tokio::test]
-async fn update_warns_once_of_a_field_that_it_drops() {
+async fn update_that_would_drop_a_field_fails_unless_it_replaces_the_value() {
     #[derive(serde::Serialize, serde::Deserialize)]
     struct Item {
         n: u8,
     }
-    let (log, cache) = (crate::telemetry::test_log::TestLog::install(), cache());
-    for key in ["a", "b", "c"] {
-        cache.set(key, &serde_json::json!([{"n": 0, "coupon": "secret"}]), None).await.unwrap();
-        cache.update(key, |_: Option<Vec<Item>>| vec![Item { n: 1 }]).await.unwrap();
+    let (cache, stored) = (cache(), serde_json::json!([{"n": 0, "coupon": "secret"}, {"n": 0, "coupon": "other"}]));
+    cache.set("k", &stored, None).await.unwrap();
+    // One item is changed, or nothing tells which one is removed.
+    for counts in [&[1, 0][..], &[0]] {
+        let items = |_: Option<Vec<Item>>| counts.iter().map(|&n| Item { n }).collect::<Vec<_>>();
+        let Err(Error::Invalid(Invalid::Type { why })) = cache.update("k", items).await else { panic!("it has to fail") };
+        assert!(why.contains("`[].coupon`") && why.contains("`Replace`") && !why.contains("secret"), "{why}");
+        assert_eq!(cache.get("k").await, Ok(Some(stored.clone())));
     }
-    let lines = log.take("an update drops");
-    assert!(matches!(&lines[..], [line] if line.contains("`[].coupon`") && !line.contains("secret")), "{lines:?}");
+    cache.update("k", |_: Option<Vec<Item>>| crate::cache::Replace(vec![Item { n: 1 }])).await.unwrap();
+    assert_eq!(cache.get("k").await, Ok(Some(serde_json::json!([{"n": 1}]))));
+}
+
+#[tokio::test]
+async fn computed_value_that_would_come_back_changed_is_returned_and_not_stored() {
+    let (cache, value) = (cache(), Some(None::<u8>));
+    assert_eq!(cache.get_or_insert_with("one", async || value).await, Ok(value));
+    assert_eq!(cache.get_or_insert_many_with(["many"], async |_| vec![value]).await, Ok(vec![value]));
+    assert_eq!((cache.exists("one").await, cache.exists("many").await), (Ok(false), Ok(false)));
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ impl Cache {
     /// store itself, and a stale value counts as a value.
     ///
     /// To a reader of `T`, an update is a `get` and a `set`. Beyond that, it keeps the fields that `T` ignores, and the stored form of
-    /// what the function does not change. [`Replace`](super::Replace) keeps neither.
+    /// what the function does not change. It fails if it cannot keep such a field. [`Replace`](super::Replace) keeps neither.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -150,8 +150,7 @@ impl Cache {
         let (value, original) = stored.map(|stored| format.read_original(stored)).transpose()?.unzip();
         let result = function(value);
         let original = original.flatten().filter(|_| !result.replaces_whole_value());
-        let warn = |doubt| self.warn_of_lost_field(&doubt);
-        let set = |value| format.write_update(value, original, warn).map(|bytes| CborChange::Set(bytes.into()));
+        let set = |value| format.write_update(value, original).map(|bytes| CborChange::Set(bytes.into()));
         let (change, expire) = match result.as_change() {
             Change::Set(value) => (set(value)?, None),
             Change::SetFor(value, expire) => (set(value)?, Some(expire)),

@@ -217,9 +217,9 @@ proptest! {
         if by_ciborium::<Shape>(&old).is_some() {
             prop_assert_eq!(&from_slice::<Shape>(&old).unwrap(), &value);
             prop_assert_eq!(&ValueFormat::BareJson.read::<Shape>(&old).unwrap(), &value);
-            prop_assert_eq!(&ValueFormat::Cbor.write_readable(&value).unwrap(), &old);
+            prop_assert_eq!(&ValueFormat::Cbor.write_whole(&value).unwrap(), &old);
             if to_json(&old).is_ok() {
-                prop_assert_eq!(ValueFormat::Json.write_readable(&value).unwrap(), old);
+                prop_assert_eq!(ValueFormat::Json.write_whole(&value).unwrap(), old);
             }
         }
     }
@@ -236,7 +236,7 @@ proptest! {
     #[test]
     fn computed_shapes_are_read_back(value in shape()) {
         for serializer in SERIALIZERS {
-            prop_assert_eq!(stored(serializer, serializer.0.write_readable(&value).unwrap()), Some(value.clone()));
+            prop_assert_eq!(stored(serializer, serializer.0.write_whole(&value).unwrap()), Some(value.clone()));
         }
     }
 
@@ -244,7 +244,7 @@ proptest! {
     fn computed_shapes_are_read_back_from_untagged_enums(field in shape()) {
         let value = [Untagged::Newtype(field.clone()), Untagged::Struct { field }];
         for serializer in SERIALIZERS {
-            prop_assert_eq!(stored(serializer, serializer.0.write_readable(&value).unwrap()), Some(value.clone()));
+            prop_assert_eq!(stored(serializer, serializer.0.write_whole(&value).unwrap()), Some(value.clone()));
         }
     }
 
@@ -351,7 +351,7 @@ impl<'de, const IN_ARRAY: bool> Deserialize<'de> for Seconds<IN_ARRAY> {
 
 fn assert_computed<T: Data>(serializers: &[(ValueFormat, &dyn Serializer)], value: &T) {
     for &serializer in serializers {
-        assert_eq!(stored::<T>(serializer, serializer.0.write_readable(value).unwrap()).as_ref(), Some(value));
+        assert_eq!(stored::<T>(serializer, serializer.0.write_whole(value).unwrap()).as_ref(), Some(value));
     }
 }
 
@@ -389,7 +389,7 @@ fn wide_integers_and_number_keys_are_read_back_beside_a_flattened_field() {
 fn wide_integer_in_a_flattened_field_is_an_error_for_its_reader() {
     let value = flat(1, Some(Plain { field: u128::MAX }));
     assert!(from_slice::<Flat<u8, Option<Plain<u128>>>>(&ValueFormat::Cbor.write(&value).unwrap()).is_err());
-    assert!(ValueFormat::Cbor.write_readable(&value).is_err());
+    assert!(ValueFormat::Cbor.write_whole(&value).is_err());
 }
 
 #[test]
@@ -441,7 +441,7 @@ fn values_that_cannot_be_read_back_are_refused() {
     assert_eq!(accepted(&f64::INFINITY), NOT_JSON);
     assert_eq!(accepted(&Internal::Struct { field: u128::MAX }), [false; 4]);
     for (format, _) in SERIALIZERS {
-        let error = format.write_readable(&Untagged::Newtype(1_u128)).unwrap_err();
+        let error = format.write_whole(&Untagged::Newtype(1_u128)).unwrap_err();
         assert!(error.to_string().contains("cannot be read back"), "{error}");
     }
 }
@@ -495,6 +495,67 @@ fn computed_untagged_enum_keeps_its_variant() {
     }
     let value = Peer::Full { port: 1, address: IP };
     for serializer in SERIALIZERS {
-        assert_eq!(stored(serializer, serializer.0.write_readable(&value).unwrap()), Some(value.clone()));
+        assert_eq!(stored(serializer, serializer.0.write_whole(&value).unwrap()), Some(value.clone()));
+    }
+}
+
+#[test]
+fn computed_value_that_would_come_back_changed_is_refused() {
+    data! {
+        #[serde(untagged)]
+        enum Peer { Short { port: u8 }, Full { port: u8, name: String } }
+        struct Paid { order: u8 }
+        struct Refunded { order: u8 }
+        #[serde(untagged)]
+        enum Payment { Paid(Paid), Refunded(Refunded) }
+        struct Sum { #[serde(skip_deserializing)] total: u8 }
+    }
+    for (format, _) in SERIALIZERS {
+        for (written, expected) in [
+            (format.write_whole(&Peer::Full { port: 1, name: "secret".into() }), "`.name` is lost"),
+            (format.write_whole(&Payment::Refunded(Refunded { order: 7 })), "another variant"),
+            (format.write_whole(&Some(None::<u8>)), "another variant"),
+            (format.write_whole(&Sum { total: 7 }), "`.total` is changed"),
+        ] {
+            let error = written.unwrap_err().to_string();
+            assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        }
+    }
+    assert_computed(&SERIALIZERS, &(Peer::Short { port: 1 }, Payment::Paid(Paid { order: 7 }), Some(Some(1)), Sum { total: 0 }));
+}
+
+#[test]
+fn error_of_a_reader_shows_no_stored_value() {
+    fn error<T: DeserializeOwned + Debug>(value: &impl Serialize) -> String {
+        from_slice::<T>(&to_vec(value).unwrap()).unwrap_err().to_string()
+    }
+    /// It has the message of `serde_repr`.
+    #[derive(Debug, Deserialize)]
+    #[serde(try_from = "u32")]
+    struct Numeric;
+    impl TryFrom<u32> for Numeric {
+        type Error = String;
+
+        fn try_from(number: u32) -> Result<Self, String> {
+            Err(format!("invalid value: {number}, expected 1 or 2"))
+        }
+    }
+    #[derive(Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Closed {}
+    for error in [
+        error::<String>(&4711),
+        error::<u8>(&4711),
+        error::<u64>(&-4711),
+        error::<u64>(&4711.5),
+        error::<bool>(&4711),
+        error::<bool>(&(4711 * 10_u128.pow(30))),
+        error::<Numeric>(&4711),
+        error::<External<u8>>(&"4711"),
+        error::<Closed>(&BTreeMap::from([("4711", 1)])),
+        error::<Flat<u8, Plain<u8>>>(&flat(1, Plain { field: 4711 })),
+        error::<Internal<u8>>(&Internal::Struct { field: "4711" }),
+    ] {
+        assert!(error.contains("expected") && !error.contains("4711"), "{error}");
     }
 }

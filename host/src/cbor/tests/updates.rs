@@ -1,4 +1,4 @@
-//! How much work the merge of an update does, and what it warns of. `tests/docs/tests/updates.rs` has the rule that it follows.
+//! How much work the merge of an update does, and when it fails. `tests/docs/tests/updates.rs` has the rule that it follows.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -56,43 +56,46 @@ enum Event {
 }
 
 struct Outcome {
-    /// `None` if JSON cannot hold them.
+    /// `None` if the update fails, or if JSON cannot hold them.
     items: Option<Value>,
-    warning: Option<String>,
+    error: Option<String>,
     readings: usize,
 }
 
 /// Counts a visit beside these items, and changes them.
 fn update<T: Serialize + DeserializeOwned>(format: ValueFormat, items: &Value, change: fn(&mut T)) -> Outcome {
-    let (stored, mut warning) = (format.write(&Document { visits: 0, items }).unwrap(), None);
+    let stored = format.write(&Document { visits: 0, items }).unwrap();
     READINGS.set(0);
     let (mut value, original) = format.read_original::<Document<T>>(&stored).unwrap();
     value.visits += 1;
     change(&mut value.items);
-    let written = format.write_update(&value, original, |doubt| warning = Some(doubt.to_string())).unwrap();
+    let written = match format.write_update(&value, original) {
+        Ok(written) => written,
+        Err(why) => return Outcome { items: None, error: Some(why.to_string()), readings: READINGS.get() },
+    };
     assert_eq!(format.read::<Document<IgnoredAny>>(&written).unwrap().visits, 1);
     let items = format.read::<Document<Value>>(&written).ok().map(|document| document.items);
-    Outcome { items, warning, readings: READINGS.get() }
+    Outcome { items, error: None, readings: READINGS.get() }
 }
 
 /// Returns the most readings of a format.
 #[track_caller]
 fn assert_keeps<T: Serialize + DeserializeOwned>(stored: &Value, expected: &Value) -> usize {
     let readings = FORMATS.map(|format| {
-        let Outcome { items, warning, readings } = update::<T>(format, stored, |_| {});
+        let Outcome { items, error, readings } = update::<T>(format, stored, |_| {});
+        assert_eq!(error, None);
         let items = items.unwrap();
         assert!(items == *expected, "{format:?} has stored {:.300}", items.to_string());
-        assert_eq!(warning, None);
         readings
     });
     readings.into_iter().max().unwrap()
 }
 
 #[track_caller]
-fn assert_warns<T: Serialize + DeserializeOwned>(stored: &Value, change: fn(&mut T), parts: [&str; 2]) {
+fn assert_fails<T: Serialize + DeserializeOwned>(stored: &Value, change: fn(&mut T), parts: [&str; 2]) {
     for format in FORMATS {
-        let warning = update(format, stored, change).warning.unwrap_or_default();
-        assert!(parts.iter().all(|part| warning.contains(part)) && !warning.contains("secret"), "{warning:?}");
+        let error = update(format, stored, change).error.unwrap_or_default();
+        assert!(parts.iter().all(|part| error.contains(part)) && !error.contains("secret"), "{error:?}");
     }
 }
 
@@ -210,9 +213,9 @@ fn merge_tells_a_set_from_pairs_that_a_migration_has_swapped() {
         }
     }
     let stored = json!({"version": 1, "edges": [[1, 2], [2, 1]], "nodes": [1, 2, 3, 4, 5, 6], "added": 1});
-    let Outcome { items, warning, .. } = update::<Migrated>(ValueFormat::Cbor, &stored, |_| {});
+    let Outcome { items, error, .. } = update::<Migrated>(ValueFormat::Cbor, &stored, |_| {});
     let items = items.unwrap();
-    assert_eq!((&items["edges"], &items["added"], warning), (&json!([[2, 1], [1, 2]]), &json!(1), None));
+    assert_eq!((&items["edges"], &items["added"], error), (&json!([[2, 1], [1, 2]]), &json!(1), None));
 }
 
 #[test]
@@ -228,17 +231,17 @@ fn merge_follows_the_deepest_value() {
 }
 
 #[test]
-fn merge_warns_of_the_unknown_field_of_a_changed_item() {
+fn merge_fails_for_the_unknown_field_of_a_changed_item() {
     let rooms = map(2, |_| list(3, |id| json!({"id": id, "added": "secret"})));
     let parts = ["`items.*[].added`", "keep such items in a map"];
-    assert_warns::<BTreeMap<String, Vec<Record>>>(&rooms, |it| it.get_mut("secret1").unwrap()[1].id = 7, parts);
-    assert_warns::<BTreeMap<String, Vec<Flat<Record>>>>(&rooms, |it| it.get_mut("secret1").unwrap()[1].inner.id = 7, parts);
+    assert_fails::<BTreeMap<String, Vec<Record>>>(&rooms, |it| it.get_mut("secret1").unwrap()[1].id = 7, parts);
+    assert_fails::<BTreeMap<String, Vec<Flat<Record>>>>(&rooms, |it| it.get_mut("secret1").unwrap()[1].inner.id = 7, parts);
     let alike = list(2, |id| json!({"id": 1, "added": id}));
-    assert_warns::<Vec<Record>>(&alike, |list| list.truncate(1), ["`items[].added`", "which stored item"]);
+    assert_fails::<Vec<Record>>(&alike, |list| list.truncate(1), ["`items[].added`", "which stored item"]);
 }
 
 #[test]
-fn merge_warns_of_an_unknown_field_whose_name_another_record_has() {
+fn merge_fails_for_an_unknown_field_whose_name_another_record_has() {
     #[derive(Serialize, Deserialize)]
     struct Line {
         count: u32,
@@ -247,21 +250,21 @@ fn merge_warns_of_an_unknown_field_whose_name_another_record_has() {
         total: u32,
     }
     let lines = list(3, |id| json!({"count": 1, "product": {"id": id}, "total": 5, "id": "secret"}));
-    assert_warns::<Vec<Line>>(&lines, |lines| lines[1].count = 2, ["`items[].id`", "which stored item"]);
+    assert_fails::<Vec<Line>>(&lines, |lines| lines[1].count = 2, ["`items[].id`", "which stored item"]);
     let lines = list(3, |id| json!({"count": 1, "product": {"id": id}, "total": 5}));
-    assert_eq!(update::<Vec<Line>>(ValueFormat::Cbor, &lines, |lines| lines[1].count = 2).warning, None);
+    assert_eq!(update::<Vec<Line>>(ValueFormat::Cbor, &lines, |lines| lines[1].count = 2).error, None);
 }
 
 #[test]
-fn merge_does_not_warn_if_nothing_unknown_is_lost() {
-    let warning = |stored, change| update::<Vec<Flat<Record>>>(ValueFormat::Cbor, &stored, change).warning;
-    assert_eq!(warning(list(3, |id| json!({"number": id, "note": null})), |list| list[1].inner.id = 7), None);
-    assert_eq!(warning(list(3, |id| json!({"id": id, "added": id})), |list| list.truncate(1)), None);
-    assert_eq!(warning(list(3, |id| json!({"id": id, "added": id})), |list| list.push(Flat { inner: Record::default() })), None);
+fn merge_succeeds_if_nothing_unknown_is_lost() {
+    let error = |stored, change| update::<Vec<Flat<Record>>>(ValueFormat::Cbor, &stored, change).error;
+    assert_eq!(error(list(3, |id| json!({"number": id, "note": null})), |list| list[1].inner.id = 7), None);
+    assert_eq!(error(list(3, |id| json!({"id": id, "added": id})), |list| list.truncate(1)), None);
+    assert_eq!(error(list(3, |id| json!({"id": id, "added": id})), |list| list.push(Flat { inner: Record::default() })), None);
 }
 
 #[test]
-fn merge_warns_of_unknown_fields_in_what_the_reader_has_converted() {
+fn merge_fails_for_unknown_fields_in_what_the_reader_has_converted() {
     #[derive(Serialize, Deserialize)]
     struct Renamed {
         #[serde(alias = "former")]
@@ -276,17 +279,17 @@ fn merge_warns_of_unknown_fields_in_what_the_reader_has_converted() {
         }
     }
     let record = |id| json!({"id": id, "added": "secret"});
-    assert_warns::<Renamed>(&json!({"former": record(1)}), |_| {}, ["`items.*.added`", "another name"]);
-    assert_warns::<Filtered>(&list(3, record), |_| {}, ["`items[].added`", "which stored item"]);
+    assert_fails::<Renamed>(&json!({"former": record(1)}), |_| {}, ["`items.*.added`", "another name"]);
+    assert_fails::<Filtered>(&list(3, record), |_| {}, ["`items[].added`", "which stored item"]);
     let by_address = json!({"10.0.0.1": record(1)});
-    let Outcome { warning, .. } = update::<HashMap<std::net::Ipv4Addr, Record>>(ValueFormat::Cbor, &by_address, |map| {
+    let Outcome { error, .. } = update::<HashMap<std::net::Ipv4Addr, Record>>(ValueFormat::Cbor, &by_address, |map| {
         map.insert([10, 0, 0, 2].into(), Record::default());
     });
-    assert!(warning.unwrap().contains("`items.*.added`, because the type converts the map"));
+    assert!(error.unwrap().contains("`items.*.added`, because the type converts the map"));
 }
 
 #[test]
-fn merge_warns_if_its_result_reads_back_differently() {
+fn merge_fails_if_its_result_reads_back_differently() {
     #[derive(Serialize, Deserialize)]
     struct Stamped {
         #[serde(skip_deserializing, default = "next_number")]
@@ -295,11 +298,11 @@ fn merge_warns_if_its_result_reads_back_differently() {
     fn next_number() -> usize {
         READINGS.replace(READINGS.get() + 1)
     }
-    assert_warns::<Stamped>(&json!({"added": "secret"}), |_| {}, ["`items.added`", "read back differently"]);
+    assert_fails::<Stamped>(&json!({"added": "secret"}), |_| {}, ["`items.added`", "read back differently"]);
 }
 
 #[test]
-fn merge_warns_if_its_reader_refuses_the_shortened_values_of_many_probes() {
+fn merge_fails_if_its_reader_refuses_the_shortened_values_of_many_probes() {
     #[derive(Serialize, Deserialize)]
     #[serde(try_from = "String")]
     struct Required(String);
@@ -319,6 +322,186 @@ fn merge_warns_if_its_reader_refuses_the_shortened_values_of_many_probes() {
         .map(|name| json!({"text": "-".repeat(100_000), "notes": list(200, |id| json!({name: id, "added": id}))}));
     assert_keeps::<Book<String>>(&stored, &expected);
     let outcome = update::<Book<Required>>(ValueFormat::Cbor, &stored, |_| {});
-    assert!(outcome.items == Some(expected));
-    assert!(outcome.warning.unwrap().contains("`items.notes[].*`, and cannot tell whether its type reads that field"));
+    assert!(outcome.error.unwrap().contains("`items.notes[].*`, and cannot tell whether its type reads that field"));
+}
+
+/// An enum that is stored as a number. It reads the numbers of later variants as `FALLBACK`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(from = "u8")]
+struct Status<const FALLBACK: u8>(u8);
+
+impl<const FALLBACK: u8> From<u8> for Status<FALLBACK> {
+    fn from(number: u8) -> Self {
+        Self(if matches!(number, 1 | 2) { number } else { FALLBACK })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum Plan {
+    Pro,
+    #[serde(other)]
+    Free,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Line<T> {
+    id: u32,
+    state: T,
+}
+
+#[track_caller]
+fn assert_stores<T: Serialize + DeserializeOwned>(stored: &Value, change: fn(&mut T), expected: &Value) {
+    for format in FORMATS {
+        let Outcome { items, error, .. } = update(format, stored, change);
+        assert_eq!((items.as_ref(), error), (Some(expected), None), "{format:?}");
+    }
+}
+
+#[test]
+fn merge_keeps_the_number_of_an_unknown_variant() {
+    fn assert_kept<const FALLBACK: u8>() {
+        let lines = list(200, |id| json!({"id": id, "state": id % 9}));
+        assert!(assert_keeps::<Counted<Vec<Line<Status<FALLBACK>>>>>(&lines, &lines) < 40);
+        for number in [0, 3, 7, 113] {
+            let line = |id, state| json!({"id": id, "state": state});
+            assert_stores::<Line<Status<FALLBACK>>>(&line(1, number), |line| line.id = 2, &line(2, number));
+            assert_stores::<Line<Status<FALLBACK>>>(&line(1, number), |line| line.state.0 = 2, &line(1, 2));
+            assert_stores::<Flat<Line<Status<FALLBACK>>>>(&line(1, number), |line| line.inner.id = 2, &line(2, number));
+        }
+        assert_stores::<Vec<Status<FALLBACK>>>(&json!([7, 2]), |list| list.push(Status(2)), &json!([7, 2, 2]));
+        let by_name = map(100, |id| json!(id));
+        assert_keeps::<HashMap<String, Status<FALLBACK>>>(&by_name, &by_name);
+    }
+    assert_kept::<0>();
+    assert_kept::<1>();
+    assert_kept::<4>();
+    assert_kept::<255>();
+}
+
+#[test]
+fn merge_keeps_unknown_flags_and_a_variant_with_data() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "u8")]
+    struct Flags(u8);
+    impl From<u8> for Flags {
+        fn from(bits: u8) -> Self {
+            Self(bits & 0b11)
+        }
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "Value")]
+    struct Lenient(Option<u64>);
+    impl From<Value> for Lenient {
+        fn from(value: Value) -> Self {
+            Self(value.as_u64())
+        }
+    }
+    let stored = json!([0b1001, {"Crypto": {"coins": 1}}]);
+    assert_keeps::<(Flags, Lenient)>(&stored, &stored);
+}
+
+#[test]
+fn merge_stores_a_migration_and_keeps_the_fallbacks_beside_it() {
+    #[derive(Serialize, Deserialize)]
+    struct Order {
+        version: u8,
+        price: String,
+        status: Status<0>,
+        plan: Plan,
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "Order")]
+    struct Migrated(Order);
+    impl From<Order> for Migrated {
+        fn from(order: Order) -> Self {
+            let price = if order.version == 1 && !order.price.is_empty() { order.price + "00" } else { order.price };
+            Self(Order { version: 2, price, ..order })
+        }
+    }
+    let order = |version, price| json!({"version": version, "price": price, "status": 7, "plan": "Team"});
+    assert_keeps::<Migrated>(&order(1, "5"), &order(2, "500"));
+    assert_keeps::<Migrated>(&order(1, ""), &order(2, ""));
+}
+
+#[test]
+fn merge_fails_for_the_fallback_in_a_changed_item() {
+    let lines = |id, state| json!([{"id": id, "state": state}]);
+    let parts = ["store a fallback for `items[].state`", "`Replace`"];
+    assert_fails::<Vec<Line<Status<0>>>>(&lines(1, json!(7)), |lines| lines[0].id = 2, parts);
+    assert_fails::<Vec<Line<Plan>>>(&lines(1, json!("secret")), |lines| lines[0].id = 2, parts);
+    assert_stores::<Vec<Line<Status<0>>>>(&lines(1, json!(7)), |lines| lines[0].state.0 = 2, &lines(1, json!(2)));
+    assert_stores::<Vec<Line<Plan>>>(&lines(1, json!("Team")), |lines| lines[0].state = Plan::Pro, &lines(1, json!("Pro")));
+    // Another form of a value is no fallback.
+    let [stored, expected] = [(1, "0::1"), (2, "::1")].map(|(id, address)| lines(id, json!(address)));
+    let outcome = update::<Vec<Line<std::net::IpAddr>>>(ValueFormat::BareJson, &stored, |lines| lines[0].id = 2);
+    assert_eq!(outcome.items, Some(expected));
+    assert_stores::<Vec<Line<f64>>>(&lines(1, json!(3)), |lines| lines[0].id = 2, &lines(2, json!(3.0)));
+}
+
+#[test]
+fn merge_keeps_the_items_that_a_reader_leaves_out_or_fails() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "Vec<String>")]
+    struct Rights(Vec<String>);
+    impl From<Vec<String>> for Rights {
+        fn from(names: Vec<String>) -> Self {
+            Self(names.into_iter().filter(|name| name != "secret").collect())
+        }
+    }
+    let stored = json!(["read", "secret"]);
+    assert_keeps::<Rights>(&stored, &stored);
+    assert_fails::<Rights>(&stored, |rights| rights.0.push("write".into()), ["the items of `items`", "keep all items"]);
+    assert_stores::<std::collections::BTreeSet<u8>>(&json!([1, 1, 2]), |set| _ = set.insert(3), &json!([1, 2, 3]));
+}
+
+#[test]
+fn merge_fails_for_the_unknown_field_of_a_record_that_moves() {
+    type Records = BTreeMap<String, Record>;
+    #[derive(Serialize, Deserialize)]
+    struct Jobs<T> {
+        open: T,
+        done: T,
+    }
+    let rename: fn(&mut Records) = |records| {
+        let (_, record) = records.pop_first().unwrap();
+        records.insert("z".into(), record);
+    };
+    let record = |id| json!({"id": id, "added": "secret"});
+    assert_fails(&map(2, record), rename, ["`items.*.added`", "moves to another place"]);
+    let lists = json!({"open": [record(1)], "done": []});
+    assert_fails::<Jobs<Vec<Record>>>(&lists, |jobs| jobs.done.append(&mut jobs.open), ["`items.open[].added`", "moves"]);
+    let fields = json!({"open": record(1), "done": null});
+    assert_fails::<Jobs<Option<Record>>>(&fields, |jobs| jobs.done = jobs.open.take(), ["`items.open.added`", "moves"]);
+
+    assert_stores(&json!({"a": {"number": 1}}), rename, &json!({"z": {"id": 1}}));
+    let replace: fn(&mut Records) = |records| *records = [("z".into(), Record::default())].into();
+    assert_stores(&json!({"a": record(1)}), replace, &json!({"z": {"id": 0}}));
+    let remove: fn(&mut Records) = |records| _ = records.pop_first();
+    assert_stores(&json!({"a": record(1), "b": record(1)}), remove, &json!({"b": record(1)}));
+}
+
+#[test]
+fn merge_keeps_the_classes_of_python_or_fails() {
+    #[derive(Serialize, Deserialize)]
+    struct Sale {
+        price: String,
+        size: Vec<u8>,
+        note: String,
+    }
+    let sale = |size: &[u8], note: &[u8]| {
+        let start =
+            b"\xd8\x1b\x85\x66python\x01\xe0\xd8\x1d\x00\xa3\x65price\xd8\x1b\x82\x6fdecimal.Decimal\x631.5\x64size\xd8\x1b";
+        [start, &[0x81 + u8::try_from(size.len()).unwrap()][..], b"\x6ebuiltins.tuple", size, b"\x64note\x61", note].concat()
+    };
+    let stored = sale(&[1, 2], b"a");
+    let update = |change: fn(&mut Sale)| {
+        let (mut value, original) = ValueFormat::Cbor.read_original::<Sale>(&stored).unwrap();
+        change(&mut value);
+        ValueFormat::Cbor.write_update(&value, original).map_err(|why| why.to_string())
+    };
+    assert_eq!(update(|sale| sale.size[0] = 3), Ok(sale(&[3, 2], b"a")));
+    assert_eq!(update(|sale| sale.size.push(3)), Ok(sale(&[1, 2, 3], b"a")));
+    assert_eq!(update(|sale| sale.note = "b".into()), Ok(sale(&[1, 2], b"b")));
+    let error = update(|sale| sale.price = "2.5".into()).unwrap_err();
+    assert!(error.contains("classes of Python") && error.contains("`price`"), "{error}");
 }

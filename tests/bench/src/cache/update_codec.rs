@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hint::black_box;
 use std::net::Ipv4Addr;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use bellwether_cbor::{Format, Original, decode, encode, encode_readable};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -159,7 +159,7 @@ impl Cases<'_> {
             let original = Original::new(&stored, &value, format, |value| write(value).ok());
             let whole = write(&visit(value))?;
             let Some(original) = original else { return Ok(whole) };
-            original.merge(&whole, |bytes| read(bytes).ok(), drop).context("the update has kept nothing")
+            Ok(original.merge(&whole, |bytes| read(bytes).ok())?)
         };
         let count = |bytes: &[u8]| bytes.windows(5).filter(|text| text == b"added").count();
         ensure!(count(&update()?) == count(&stored), "{case} has lost unknown fields");

@@ -282,7 +282,7 @@ impl Cache {
             }
         };
         // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
-        let encode = |value| self.format.encode_readable(value).unwrap_or_default();
+        let encode = |value| self.format.encode_computed(value, &self.name).unwrap_or_default();
         let fills = vacancies.iter().zip(&values).filter_map(|(vacancy, value)| Some((vacancy.as_ref()?, encode(value))));
         let _ = Vacancy::fill_cbor(fills.collect(), expire, Vec::new());
         Ok(values)
