@@ -26,10 +26,10 @@ CALLS = {
     'count("exception")': {"all": ["@exception"], "python": ["KeyError: 'total'"], "typescript": ["RangeError: no total"]},
     'greet("loop")': {"all": ["the guest was computing"], "rust": ["@loop"], "python": [HIDDEN], "typescript": [HIDDEN]},
     'greet("own-lock")': {
-        "all": ['waiting for the lock "stock"', "which it holds itself"],
-        "rust": ["@own-lock"],
-        "python": [HIDDEN],
-        "typescript": ["@own-lock"],
+        "all": ["@own-lock", 'the lock "stock"'],
+        "rust": ["would wait for itself"],
+        "python": ["InvalidError", "would wait for itself"],
+        "typescript": ["which it holds itself"],
     },
     'greet("type")': {"all": ["@type", "does not fit the world"], "python": ["is None: give str"], "typescript": ["expected a string"]},
     'count("range")': {"all": ["@range", "-1", "from 0 to 4294967295"], "python": [], "typescript": []},
@@ -106,7 +106,7 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize("command", [["call", "mistakes.wasm"], ["dev", "--once"]], ids=["call", "dev"])
 @pytest.mark.parametrize("call", [call for call, shown in CALLS.items() if LANGUAGE in shown])
 def test_mistake_in_a_call_shows_its_place(built: Path, call: str, command: list[str]) -> None:
-    is_endless = "loop" in call or "own-lock" in call
+    is_endless = "loop" in call or ("own-lock" in call and LANGUAGE == "typescript")
     ended = run(built, *command, call, "--config", "grants.toml", "--timeout", "2s" if is_endless else "60s")
     assert ended.returncode != 0
     assert_shows(ended.stderr, CALLS[call][LANGUAGE] + CALLS[call]["all"])

@@ -131,8 +131,12 @@ impl Debugger {
 
     /// Explains an error, if it is a refusal and there is room for another one.
     fn refusal(&self, error: &Error) -> Option<String> {
-        let Error::Denied(denied) = error else { return None };
-        texts::refusal(denied, &self.options.table).filter(|_| self.recent_refusals().len() < MAX_NOTES)
+        let text = match error {
+            Error::Denied(denied) => texts::refusal(denied, &self.options.table),
+            Error::Invalid(own @ bellwether::error::Invalid::OwnLock { .. }) => Some(own.to_string()),
+            _ => None,
+        };
+        text.filter(|_| self.recent_refusals().len() < MAX_NOTES)
     }
 
     /// A server explains a refusal again after a while, because `dev` keeps it running through many edits.

@@ -36,10 +36,10 @@ fn deadline_shows_where_a_plugin_computed_and_no_wait_that_has_ended() {
 }
 
 #[test]
-fn deadline_names_a_lock_that_the_plugin_holds_itself() {
+fn error_names_a_lock_that_the_plugin_holds_itself() {
     let redis = redis();
-    let said = plugin(&redis.url(), &[r#"misbehave("hold stock; wait stock")"#]).failed(124);
-    assert_says(&said, &["waiting for the lock \"stock\", which it holds itself", "test_plugin::acquire"]);
+    let said = plugin(&redis.url(), &[r#"misbehave("hold stock; wait stock")"#]).failed(134);
+    assert_says(&said, &["stock", "would wait for itself", "test_plugin::acquire"]);
     assert!(!has(&redis, "stock"));
 }
 

@@ -52,7 +52,9 @@ export async function tryAcquire(target: Target, wait: number): Promise<Guard | 
       const began = host.now();
       const remaining = wait === Infinity ? Infinity : deadline - began;
       const isHeldHere = holdingOf(target) !== undefined;
-      const blocking = isHeldHere && !hasFailed ? 0 : Math.min(holdsAnything() ? slice : Infinity, remaining);
+      // The host refuses a long wait for a lock that this instance holds.
+      const ownSlice = hasFailed ? SLICE : 0;
+      const blocking = Math.min(isHeldHere ? ownSlice : holdsAnything() ? slice : Infinity, remaining);
       let failure: Error | undefined;
       try {
         const guard = call(() => opened.acquire(waitFor(blocking)));

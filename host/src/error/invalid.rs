@@ -121,6 +121,12 @@ pub enum Invalid {
         /// The largest number of replicas that was ever in service.
         replicas: usize,
     },
+    /// A guest that can do nothing else meanwhile waits for a lock that it holds.
+    #[error("the guest holds the lock {name:?} already, and would wait for itself: release the guard first, or pass it on")]
+    OwnLock {
+        /// The lock's name.
+        name: String,
+    },
     /// A lookup of an entry inside the computation of the same entry.
     #[error(
         "the entry {key:?} of the cache {cache:?} is looked up within its own computation, which would wait for itself: compute it \

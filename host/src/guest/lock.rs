@@ -12,8 +12,9 @@ use super::convert::Failure;
 use super::interface::{Caller, Interface, call};
 use super::quota::{LockUse, Share};
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
-use crate::clock::millis;
+use crate::clock::{self, millis};
 use crate::lock::contract::{self, AnyGuard, AnyLock, Class};
+use crate::lock::own_holds::OwnHold;
 
 /// A lock in the guest's table.
 pub type LockEntry = Entry<AnyLock>;
@@ -63,8 +64,22 @@ async fn acquire(mut guest: Caller<'_>, this: Resource<LockEntry>, wait: Wait) -
     let mut call = Call::begin(&mut guest, &this, 0)?;
     let reserved = prepare_guard(&mut guest, &mut call)?;
     let _observed = if matches!(wait, Wait::None) { None } else { guest.observe_lock_wait(&call.native) };
-    let guard = call.perform_waiting(&mut guest, move |lock| async move { lock.acquire(wait.into()).await }).await?;
-    guard.map(|guard| guest.with(|mut view| view.insert(guard, reserved))).transpose()
+    let own = own_hold(&mut guest, &call.native, wait.into());
+    let wait = own.as_ref().map_or(wait.into(), |own| own.wait);
+    match (call.perform_waiting(&mut guest, move |lock| async move { lock.acquire(wait).await }).await?, own) {
+        (Some(guard), _) => guest.with(|mut view| view.insert(guard, reserved)).map(Some),
+        (None, Some(own)) => Err(own.into_error().into()),
+        (None, None) => Ok(None),
+    }
+}
+
+/// Looks at the guards of a guest that can release none of them while it waits.
+fn own_hold(guest: &mut Caller<'_>, lock: &AnyLock, wait: clock::Wait) -> Option<OwnHold> {
+    let Caller::Suspended(view) = guest else { return None };
+    // A guest with both kinds of imports can have a release under way.
+    let (calls, _) = view.ctx.quota.in_use();
+    let guards = view.table.iter_mut().filter_map(|resource| resource.downcast_ref::<GuardEntry>()).map(Entry::native);
+    OwnHold::find(lock, wait, guards).filter(|_| calls == 1)
 }
 
 /// Reserves the quota of a guard, and names the caller for the lock's class. An earlier call may have opened the lock.

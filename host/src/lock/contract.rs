@@ -155,11 +155,14 @@ impl AnyGuard {
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        let guards = match self {
+        self.parts().iter().map(Guard::name)
+    }
+
+    pub(super) fn parts(&self) -> &[Guard] {
+        match self {
             Self::OneName(guard) => slice::from_ref(guard),
-            Self::ManyNames(guard) => &*guard.guards,
-        };
-        guards.iter().map(Guard::name)
+            Self::ManyNames(guard) => &guard.guards,
+        }
     }
 
     /// The name of one of its locks.
@@ -211,11 +214,14 @@ impl AnyGuard {
 impl AnyLock {
     /// Each name once. A lock and its guard each use as much quota as that many locks of one name.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        let locks = match self {
+        self.parts().iter().map(Lock::name)
+    }
+
+    pub(super) fn parts(&self) -> &[Lock] {
+        match self {
             Self::OneName(lock) => slice::from_ref(lock),
-            Self::ManyNames(lock) => &*lock.locks,
-        };
-        locks.iter().map(Lock::name)
+            Self::ManyNames(lock) => &lock.locks,
+        }
     }
 
     pub(crate) fn class(&self) -> Option<&str> {

@@ -78,6 +78,8 @@ mod long_wait;
 pub mod metrics;
 mod multi;
 mod options;
+#[cfg(feature = "component")]
+pub(crate) mod own_holds;
 mod owner;
 mod quorum;
 mod stake;

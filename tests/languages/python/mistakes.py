@@ -25,7 +25,7 @@ def make(mistake: str) -> Any:
     while mistake == "loop":
         pass
     if mistake == "own-lock":
-        with lock("stock"), lock("stock"):
+        with lock("stock"), lock("stock"):  # here: own-lock
             pass
     if mistake == "cache-grant":
         Cache("secrets").get_or_compute("key", lambda: 1)  # here: cache-grant

@@ -190,6 +190,12 @@ impl HeldState {
         }
     }
 
+    /// Whether it lasts until its holder ends it, as far as is known at `now`.
+    #[cfg(feature = "component")]
+    pub(in crate::lock) fn is_lasting(&self, now: Instant) -> bool {
+        self.check_lease(now).is_ok_and(|lease| self.renew || lease.ends().is_none())
+    }
+
     /// Whether this is a hold of that lock.
     pub(in crate::lock) fn is_of(&self, lock: &Lock) -> bool {
         self.lock == lock.keys && Arc::ptr_eq(&self.shared, &lock.shared)

@@ -60,3 +60,31 @@ pub(crate) fn kinds() -> Result<()> {
     assert!(both.acquire_within(MINUTE)?.is_some());
     Ok(())
 }
+
+pub(crate) fn own_holds() -> Result<()> {
+    fn is_refused<T>(acquired: Result<T>) -> bool {
+        acquired.is_err_and(|why| matches!(why, Error::Invalid(_)) && why.to_string().contains(r#"holds the lock "own" already"#))
+    }
+    for options in [LockOptions::default(), LockOptions::default().no_lease()] {
+        let (lock, both) = (Lock::open("own", options.clone())?, MultiLock::open(["another", "own"], options)?);
+        let guard = lock.acquire()?;
+        assert!(is_refused(lock.acquire()) && is_refused(lock.acquire_within(MINUTE)) && is_refused(both.acquire()));
+        guard.release()?;
+        let guard = both.acquire()?;
+        assert!(is_refused(lock.acquire()));
+        guard.release()?;
+    }
+
+    let lock = RwLock::open("own", LockOptions::default())?;
+    let readers = (lock.read()?, lock.read()?);
+    assert!(is_refused(lock.write()));
+    drop(readers);
+    let writer = lock.write()?;
+    assert!(is_refused(lock.read()) && is_refused(lock.write()));
+    writer.release()?;
+
+    let semaphore = Semaphore::open("own", 2, LockOptions::default())?;
+    let _permits = (semaphore.acquire()?, semaphore.acquire()?);
+    assert!(is_refused(semaphore.acquire()));
+    Ok(())
+}

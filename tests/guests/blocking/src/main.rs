@@ -21,6 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             locks::holding()?;
             locks::handing_over()?;
             locks::kinds()?;
+            locks::own_holds()?;
         }
         Some("tagged-page") => {
             let pages = bellwether_guest::blocking::Cache::open("pages")?.with_tags(["news", "user:1"]);
