@@ -69,6 +69,8 @@ SITUATIONS = {
     "early answer": Situation(Order("http://{up}/early", "POST", UPLOAD, times=3), "401 who"),
     "early answer and reset": Situation(Order("http://{up}/early_close", "POST", UPLOAD, times=3), "401 who", needs=("sandbox",)),
     "early answer and stall": Situation(Order("http://{up}/early_stall", "POST", UPLOAD), "401 who", needs=("reads while it writes",)),
+    "early success": Situation(Order("http://{up}/early_accept", "POST", UPLOAD), "202 ", needs=("sandbox",)),
+    "early success and reset": Situation(Order("http://{up}/early_loss", "POST", UPLOAD), FAILED, "during the upload", ("sandbox",)),
     # Timeouts and aborts
     "timeouts": Situation(Order("http://{up}/silence", timeout=0.3, times=3), TIMEOUT),
     "timeouts of posts": Situation(Order("http://{up}/silence", "POST", 20, timeout=0.3, times=3), TIMEOUT),

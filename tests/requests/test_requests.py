@@ -90,7 +90,7 @@ def hosts(tls: ssl.SSLContext) -> Iterator[dict[str, str]]:
 def carry_out(component: Path, client: Client, orders: list[Order], hosts: dict[str, str]) -> list[list[str]]:
     text = json.dumps([{**asdict(order), "url": order.url.format(**hosts), "client": client.name} for order in orders])
     allowed = [f"--allow={address}" for name, address in hosts.items() if name != "denied"]
-    call = [BELLWETHER, "call", str(component), f"greet({json.dumps(text)})", "--store=memory:", *allowed]
+    call = [BELLWETHER, "call", str(component), f"greet({json.dumps(text)})", "--store=memory:", "--timeout=10m", *allowed]
     command = [*client.command.split(), text] if client.command else call
     environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
     ended = subprocess.run(command, cwd=PLUGIN, env=environment, capture_output=True, text=True, check=False, timeout=600)

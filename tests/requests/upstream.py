@@ -125,6 +125,21 @@ class Handler(BaseHTTPRequestHandler):
         self.reply(202, b"")
         self.on_early_silence()
 
+    def on_early_accept(self) -> None:
+        """The count of unfinished replies shows a client that stops its upload."""
+        with self.shared.changed:
+            self.shared.unfinished += 1
+        self.reply(202, b"")
+        if self.read_body() == int(self.headers["content-length"]):
+            with self.shared.changed:
+                self.shared.unfinished -= 1
+                self.shared.changed.notify_all()
+
+    def on_early_loss(self) -> None:
+        self.reply(200, b"")
+        self.rfile.read(1 << 20)
+        self.close_connection = True
+
     def on_early_silence(self) -> None:
         self.shared.has_ended.wait()
         self.close_connection = True

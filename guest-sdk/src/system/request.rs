@@ -44,7 +44,7 @@ pub enum RequestError {
 /// Only the platform's limits end the wait. At the deadline of its call, a guest cannot handle an error: use [`send_within`] for that.
 ///
 /// # Errors
-/// If there is no complete response, or if its body has more than 16 MiB.
+/// If there is no complete response, or if its body has more than 16 MiB. Also if the upload breaks off after an early success.
 pub fn send(request: Request<impl Into<Vec<u8>>>) -> Result<Response<Vec<u8>>, RequestError> {
     exchange(request.map(Into::into), None)
 }

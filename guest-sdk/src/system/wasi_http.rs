@@ -26,12 +26,14 @@ pub(super) fn exchange(request: &Request<Vec<u8>>, host: String, limit: Option<D
     // A host would send an empty stream in chunks, which some servers refuse for a DELETE.
     let body = (!request.body().is_empty()).then(|| head.body()).transpose().map_err(|()| exchange.broken())?;
     let pending = outgoing_handler::handle(head, None).map_err(|code| exchange.error(&code))?;
-    if let Some(body) = body {
-        exchange.write(body, request.body())?;
-    }
+    let is_sent = body.map_or(Ok(true), |body| exchange.write(body, request.body()))?;
     exchange.wait(&pending.subscribe())?;
     let Some(Ok(response)) = pending.get() else { return Err(exchange.broken()) };
-    exchange.read(&response.map_err(|code| exchange.error(&code))?)
+    let response = response.map_err(|code| exchange.error(&code))?;
+    if !is_sent && response.status() < 300 {
+        return Err(exchange.failed("the server has answered with a success, and then closed the connection during the upload"));
+    }
+    exchange.read(&response)
 }
 
 fn head(request: &Request<Vec<u8>>, host: &str) -> Result<OutgoingRequest> {
@@ -82,15 +84,15 @@ struct Exchange {
 }
 
 impl Exchange {
-    /// A write fails if the request has ended early. The response or its error then says why.
-    fn write(&self, body: OutgoingBody, mut rest: &[u8]) -> Result<()> {
+    /// False if the request has ended before the host took all bytes. A refusal or an error then says why.
+    fn write(&self, body: OutgoingBody, mut rest: &[u8]) -> Result<bool> {
         let stream = body.write().map_err(|()| self.broken())?;
         while !rest.is_empty() {
             self.wait(&stream.subscribe())?;
-            let Ok(room) = stream.check_write() else { return Ok(()) };
+            let Ok(room) = stream.check_write() else { return Ok(false) };
             let (chunk, later) = rest.split_at(rest.len().min(usize::try_from(room).unwrap_or(usize::MAX)));
             if stream.write(chunk).is_err() {
-                return Ok(());
+                return Ok(false);
             }
             rest = later;
         }
@@ -100,7 +102,7 @@ impl Exchange {
         // A body cannot end before its stream.
         drop(stream);
         let _ = OutgoingBody::finish(body, None);
-        Ok(())
+        Ok(true)
     }
 
     fn read(&self, incoming: &IncomingResponse) -> Result<Response<Vec<u8>>> {

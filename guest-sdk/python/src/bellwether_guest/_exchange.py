@@ -71,6 +71,13 @@ _FAULTS = {
 }
 
 
+class BrokenUpload(OSError):
+    """A success must not stand for a body that has not arrived."""
+
+    def __init__(self) -> None:
+        super().__init__("the server has answered with a success, and then closed the connection during the upload")
+
+
 def fault(error: Error) -> Fault:
     cause = error.__cause__
     if isinstance(error, InvalidError):
@@ -188,6 +195,7 @@ def send(method: str, target: SplitResult, headers: Headers, content: Content, t
             # The body tells if the upload has timed out, and a library does not read one that is declared empty.
             try:
                 incoming.receive(0)
+                raise BrokenUpload
             except OSError as why:
                 raise error(why, target.netloc) from why
         open_replies.add(body := Body(incoming.receive, handles.pop_all().close, target.netloc))

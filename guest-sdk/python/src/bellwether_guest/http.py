@@ -188,7 +188,7 @@ def _send(method: str, url: str, target: SplitResult, headers: Headers, content:
         if not isinstance(content, bytes) or len(content) != int(length):
             content = _exchange.of_length(_exchange.chunks(content), int(length))
     elif method in ("GET", "HEAD") and not isinstance(content, bytes):
-        # The host would leave out a body of unknown length.
+        # Some servers refuse a GET in chunks.
         content = b"".join(content)
         headers = [*headers, ("content-length", str(len(content)))]
     if _answer is not None:
@@ -252,10 +252,14 @@ def _send_by_socket(method: str, target: SplitResult, headers: Headers, content:
             for name, value in headers + [("transfer-encoding", "chunked")] * is_chunked:
                 if name != "host":
                     connection.putheader(name, value)
+            is_sent = False
             # A server can answer without reading the body.
             with suppress(BrokenPipeError, ConnectionResetError):
                 connection.endheaders(content, encode_chunked=is_chunked)
+                is_sent = True
             response = sockets.enter_context(connection.getresponse())
+            if not is_sent and response.status < 300:
+                raise _exchange.BrokenUpload
             received = [(name.lower(), value) for name, value in response.getheaders()]
             return response.status, received, _exchange.Body(read, sockets.pop_all().close, target.netloc)
     except (OSError, client.HTTPException) as why:

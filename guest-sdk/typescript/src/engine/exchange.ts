@@ -35,12 +35,16 @@ export class Exchange {
   #buffered = 0;
   #isReceiving = false;
   #wakeReader: (() => void) | undefined;
+  /** How far a body is that was given whole. The caller has no other way to learn that. */
+  #delivery: "pending" | "lost" | undefined;
+  #isSuccess = false;
+  #hasWholeReply = false;
 
   constructor(http: Http, url: URL, init: Options) {
     [this.#http, this.url, this.#init] = [http, url, init];
   }
 
-  /** Returns as soon as the head of the reply has arrived, also during the upload. */
+  /** Returns when the head of the reply has arrived. A success also waits for the upload of a body that was given whole. */
   async send(): Promise<Head> {
     const { signal, body } = this.#init;
     // The body can be another reply, which would keep its connection.
@@ -60,8 +64,10 @@ export class Exchange {
         const fields = withHandle(response.headers(), (headers) => headers.entries());
         const hasBody = !WITHOUT_BODY.includes(status) && this.#init.method.toUpperCase() !== "HEAD";
         if (hasBody) this.#stream = this.#reply.add(this.#reply.add(response.consume()).stream());
+        this.#isSuccess = status < 300;
         if (hasBody) void this.#receive(false);
-        else this.close();
+        else this.#endReply();
+        if (this.#isSuccess && this.#delivery !== undefined) await this.#awaitDelivery();
         return { status, headers: Array.from(fields, ([name, value]) => [name, latin1(value)]), hasBody };
       }
     } catch (error) {
@@ -73,7 +79,7 @@ export class Exchange {
   /** The next part of the reply, or `undefined` at its end. */
   async read(): Promise<Uint8Array<ArrayBuffer> | undefined> {
     this.throwIfAborted();
-    if (this.#chunks.length === 0 && !this.#reply.isClosed) await noteRead(new Promise<void>((wake) => (this.#wakeReader = wake)));
+    while (this.#chunks.length === 0 && !this.#reply.isClosed) await noteRead(this.#change());
     const chunk = this.#chunks.shift();
     if (chunk === undefined) return this.throwIfFailed();
     this.#buffered -= chunk.length;
@@ -99,6 +105,36 @@ export class Exchange {
     if (this.#init.signal?.aborted) throw this.#init.signal.reason;
   }
 
+  #change(): Promise<void> {
+    return new Promise((wake) => (this.#wakeReader = wake));
+  }
+
+  /** A server that echoes the upload stops reading when its reply is not read. So with a full buffer, only the reply's end tells. */
+  async #awaitDelivery(): Promise<void> {
+    this.#settle();
+    while (this.#delivery === "pending" && !this.#reply.isClosed && this.#buffered <= READ_AHEAD) await this.#change();
+    this.throwIfFailed();
+  }
+
+  #endReply(): void {
+    this.#hasWholeReply = true;
+    this.#settle();
+  }
+
+  #endDelivery(outcome: "lost" | undefined): void {
+    if (this.#delivery === "pending") this.#delivery = outcome;
+    this.#settle();
+  }
+
+  /** Closes the exchange if its outcome is known. */
+  #settle(): void {
+    const delivery = this.#isSuccess ? this.#delivery : undefined;
+    const problem = "the server has answered with a success, and then closed the connection during the upload";
+    if (delivery === "lost") this.close({ error: networkError(this.url, "ECONNRESET", problem) });
+    else if (delivery === undefined && this.#hasWholeReply) this.close();
+    else this.#wakeReader?.();
+  }
+
   #start(): FutureResponse {
     const { body } = this.#init;
     // A response refuses a stream that was read before.
@@ -114,6 +150,7 @@ export class Exchange {
     } catch (thrown) {
       throw errorOfCode(this.url, failureOf(thrown) ?? { tag: "internal-error", val: String(thrown) });
     }
+    if (output !== undefined && body instanceof Uint8Array) this.#delivery = "pending";
     if (output !== undefined) void this.#sendBody(output);
     return future;
   }
@@ -148,8 +185,11 @@ export class Exchange {
           // The wait also gives the reply and the timers their turn.
           if (sent + at > 0 && !upload.isClosed) await upload.wait(stream);
           const written = upload.isClosed ? undefined : write(stream, chunk.subarray(at));
-          // The reply says why the host takes no more.
-          if (written === undefined) return this.#stopUpload(undefined);
+          if (written === undefined) {
+            // A refusal or an error says why the host takes no more.
+            this.#stopUpload(undefined);
+            return this.#endDelivery("lost");
+          }
           if (written === 0 && sent + at === 0) await upload.wait(stream);
           at += written;
         }
@@ -167,6 +207,7 @@ export class Exchange {
     } catch {
       // The request has ended already, and its reply says how.
     }
+    this.#endDelivery(undefined);
   }
 
   async #nextChunk(): Promise<Uint8Array | undefined> {
@@ -199,7 +240,7 @@ export class Exchange {
     } catch (thrown) {
       const failure = failureOf(thrown);
       const code = failure?.tag === "last-operation-failed" ? this.#http.httpErrorCode(failure.val) : undefined;
-      if (isClosed(thrown)) this.close();
+      if (isClosed(thrown)) this.#endReply();
       else this.close({ error: code === undefined ? networkError(this.url, "ECONNRESET", "the reply is incomplete") : errorOfCode(this.url, code) });
     }
     this.#isReceiving = false;
