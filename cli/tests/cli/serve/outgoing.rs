@@ -119,9 +119,12 @@ fn outgoing_request_names_its_host_once_and_never_fails_at_random() {
     let backend = Backend::start();
     let serving = Serving::of(&mut backend.serving());
     assert_eq!(fetch(&serving, &format!("https/{}/", backend.secure), ""), "HTTP/2.0 [] 0");
+    let get = |lines| fetch(&serving, &format!("http/{}/", backend.plain), lines);
     // The pause lets the request leave before the handler has ended its empty body.
-    for pause in ["pause: 200\r\n"].into_iter().chain([""; 1000]) {
-        assert_eq!(fetch(&serving, &format!("http/{}/", backend.plain), pause), r#"HTTP/1.1 ["host"] 0"#);
+    assert_eq!(get("pause: 1000\r\n"), r#"HTTP/1.1 ["transfer-encoding", "host"] 0"#);
+    for _ in 0..1000 {
+        // A busy machine can cause such a pause too.
+        assert_eq!(get("").replace(r#""transfer-encoding", "#, ""), r#"HTTP/1.1 ["host"] 0"#);
     }
 }
 

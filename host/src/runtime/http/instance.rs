@@ -133,14 +133,12 @@ fn is_shortage(why: &wasmtime::Error) -> bool {
 }
 
 /// Has handlers of WASI 0.2 see the scheme of their request, which wasmtime always gives as `http`.
-pub(crate) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
+pub(super) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     let scheme = |store: StoreContextMut<'_, Host>, _: (Resource<IncomingRequest>,)| {
         Ok((Some(if GuestState::of(store.data()).is_https { Scheme::Https } else { Scheme::Http }),))
     };
     // This has to be the exact version that wasmtime defines.
-    linker.allow_shadowing(true).instance("wasi:http/types@0.2.12")?.func_wrap("[method]incoming-request.scheme", scheme)?;
-    linker.allow_shadowing(false);
-    Ok(())
+    linker.instance("wasi:http/types@0.2.12")?.func_wrap("[method]incoming-request.scheme", scheme)
 }
 
 impl AsMut<Sandbox> for Box<Instance> {

@@ -77,7 +77,6 @@ use disconnect::{Attended, AwaitedHead};
 use failure::Failure;
 pub use failure::problem_response;
 use handler::Handler;
-pub(super) use instance::add_to_linker;
 use instance::{Exchange, Instance};
 pub(super) use outgoing::{Connections, HttpClient, Outgoing, PlatformLayer, TraceHeaders};
 pub use outgoing::{OutgoingBody, OutgoingError, OutgoingHttp};
@@ -392,6 +391,15 @@ impl HttpGuest {
         let (build, sandbox) = builds.prepare(loaded, call, settings.clone(), false).await?;
         Ok(Instance::new(sandbox, build))
     }
+}
+
+/// Replaces the functions of `wasi:http` in which wasmtime lacks something.
+pub(super) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
+    linker.allow_shadowing(true);
+    instance::add_to_linker(linker)?;
+    outgoing::add_to_linker(linker)?;
+    linker.allow_shadowing(false);
+    Ok(())
 }
 
 /// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.

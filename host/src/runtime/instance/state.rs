@@ -117,6 +117,8 @@ impl GuestState {
         let host = store.data_mut();
         bellwether_wasi::end_call(host, Self::of(host).code.has_platform_resources)?;
         host.bellwether().end_call()?;
+        #[cfg(feature = "http")]
+        Self::outgoing(host).end_call();
         let state = Self::of(host);
         #[cfg(feature = "http")]
         if state.outgoing.has_open_request() {
@@ -161,6 +163,11 @@ impl GuestState {
     #[cfg(feature = "http")]
     pub(crate) fn set_https(host: &mut Host, is_https: bool) {
         Self::split(host).0.is_https = is_https;
+    }
+
+    #[cfg(feature = "http")]
+    pub(crate) fn outgoing(host: &mut Host) -> &mut crate::runtime::http::Outgoing {
+        &mut Self::split(host).0.outgoing
     }
 
     pub(crate) fn meter(host: &mut Host) -> &mut GuestMeter {

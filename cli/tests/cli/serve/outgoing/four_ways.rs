@@ -92,6 +92,9 @@ fn request_has_the_same_outcome_in_all_four_ways() {
         ("GET /echo", "200 GET of 0 bytes without a body"),
         ("GET /bytes/1 ends-late=1", "200 x"),
         ("GET /echo parts=1 size=50 length=50", "200 GET of 50 bytes with the length 50"),
+        ("GET /echo parts=1 size=50", "200 GET of 50 bytes in a stream"),
+        ("GET /echo parts=1 size=50 pause=200", "200 GET of 50 bytes in a stream"),
+        ("GET /echo parts=0 size=0", "200 GET of 0 bytes without a body"),
         ("DELETE /echo parts=3 size=50", "200 DELETE of 150 bytes in a stream"),
         ("POST /echo parts=0 size=0 length=0", "200 POST of 0 bytes with the length 0"),
         ("POST /echo", "200 POST of 0 bytes with the length 0"),
@@ -145,13 +148,9 @@ fn request_has_the_same_outcome_in_all_four_ways() {
                     wrong.push(format!("{guest}, {}, {order}: {outcome}", way.0));
                 }
             }
-            // Over HTTP/1.1, the server's answer can come before the guest's first byte.
-            for order in ["GET /echo parts=1 size=50", "GET /echo parts=1 size=50 pause=200"] {
-                let outcome = relay(&serving, way, order);
-                let is_too_late = way.0 == "http" && outcome == "ErrorCode::HttpRequestLengthRequired";
-                if outcome != "200 GET of 50 bytes in a stream" && !is_too_late {
-                    wrong.push(format!("{guest}, {}, {order}: {outcome}", way.0));
-                }
+            // Only WASI 0.3 tells that a body which has not ended can have no contents.
+            if guest == "test-http" {
+                assert_eq!(relay(&serving, way, "GET /echo ends-late=1"), "200 GET of 0 bytes without a body");
             }
         }
     }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use futures_util::{FutureExt as _, StreamExt as _, stream};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
-use http::request::Parts;
-use http::{HeaderValue, Method, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use tokio::time::timeout;
@@ -14,63 +14,50 @@ use wasmtime_wasi_http::{Error, WasiBody};
 /// How long the head of a request waits to see whether its body is empty. Guests end an empty body right after they have sent it.
 const EMPTY_BODY_WAIT: Duration = Duration::from_millis(100);
 
-type Next = Result<Frame<bytes::Bytes>, Error>;
+type Next = Result<Frame<Bytes>, Error>;
 
 /// Gives a body the framing that servers expect. Some refuse a POST without a length, and a GET or a DELETE in chunks.
 pub(super) async fn framed(request: Request<WasiBody>) -> Request<WasiBody> {
     let (mut head, mut body) = request.into_parts();
-    match head.method {
-        _ if head.headers.contains_key(CONTENT_LENGTH) => {}
-        // WASI 0.3 does not tell that a request has no body, because its trailers are still to come.
-        Method::POST | Method::PUT | Method::PATCH | Method::DELETE | Method::OPTIONS => {
-            if !body.is_end_stream() && body.size_hint().exact().is_none() {
-                body = match timeout(EMPTY_BODY_WAIT, body.frame()).await {
-                    Ok(None) => WasiBody::default(),
-                    Ok(Some(first)) => prepend(first, body),
-                    Err(_) => body,
-                };
-            }
-            if body.is_end_stream() && !matches!(head.method, Method::DELETE | Method::OPTIONS) {
-                // Fails only for a head with 32,768 headers.
-                let _ = head.headers.try_insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
-            }
+    let is_read = matches!(head.method, Method::GET | Method::HEAD);
+    let needs_length = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
+    let is_known = is_read || needs_length || matches!(head.method, Method::DELETE | Method::OPTIONS);
+    if !is_known || head.headers.contains_key(CONTENT_LENGTH) {
+        return Request::from_parts(head, body);
+    }
+    if !body.is_end_stream() && body.size_hint().exact().is_none() {
+        let first = timeout(EMPTY_BODY_WAIT, first_part(&mut body)).await;
+        // hyper would send a GET over HTTP/1.1 without its body. It removes the header for HTTP/2.
+        if is_read && !matches!(first, Ok(None | Some(Err(_)))) {
+            add(&mut head.headers, TRANSFER_ENCODING, "chunked");
         }
-        // A GET does not wait, because many guests end its empty body only after the response.
-        _ if may_lose_body(&head, &body) => {
-            tokio::task::yield_now().await;
-            body = match body.frame().now_or_never() {
-                Some(None) => WasiBody::default(),
-                Some(Some(first)) => {
-                    if has_content(&first) {
-                        send_in_chunks(&mut head);
-                    }
-                    prepend(first, body)
-                }
-                None => body,
-            };
-        }
-        _ => {}
+        body = match first {
+            Ok(None) => WasiBody::default(),
+            Ok(Some(first)) => prepend(first, body),
+            Err(_) => body,
+        };
+    }
+    if needs_length && body.is_end_stream() {
+        add(&mut head.headers, CONTENT_LENGTH, "0");
     }
     Request::from_parts(head, body)
 }
 
-/// Whether hyper would send this request over HTTP/1.1 without its body.
-pub(super) fn may_lose_body(head: &Parts, body: &WasiBody) -> bool {
-    matches!(head.method, Method::GET | Method::HEAD)
-        && !(head.headers.contains_key(CONTENT_LENGTH) || head.headers.contains_key(TRANSFER_ENCODING))
-        && body.size_hint().exact().is_none()
-        && !body.is_end_stream()
+/// Skips writes of no bytes.
+async fn first_part(body: &mut WasiBody) -> Option<Next> {
+    loop {
+        match body.frame().await {
+            Some(Ok(frame)) if frame.data_ref().is_some_and(Bytes::is_empty) => {}
+            next => return next,
+        }
+    }
 }
 
-/// hyper removes the header for HTTP/2.
-pub(super) fn send_in_chunks(head: &mut Parts) {
-    let _ = head.headers.try_insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+fn add(headers: &mut HeaderMap, name: HeaderName, value: &'static str) {
+    // Fails only for a head with 32,768 headers.
+    let _ = headers.try_insert(name, HeaderValue::from_static(value));
 }
 
-pub(super) fn has_content(frame: &Next) -> bool {
-    frame.as_ref().is_ok_and(|frame| frame.data_ref().is_some_and(|bytes| !bytes.is_empty()))
-}
-
-pub(super) fn prepend(first: Next, rest: WasiBody) -> WasiBody {
+fn prepend(first: Next, rest: WasiBody) -> WasiBody {
     WasiBody::new(StreamBody::new(stream::iter([first]).chain(BodyStream::new(rest))))
 }

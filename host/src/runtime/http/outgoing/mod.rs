@@ -14,9 +14,9 @@ use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
+use self::bodiless::Bodiless;
 use self::client::{Pool, Pools};
 use self::connect_timeout::with_attempts;
-use self::left_out::LeftOut;
 use self::open_request::{OpenRequest, OpenRequests, Permission};
 use self::read_ahead::ReadAhead;
 use self::reply::ResponseBody;
@@ -30,12 +30,12 @@ use crate::runtime::call::context::CallContext;
 use crate::runtime::tenant::LivePolicy;
 use crate::spans::RunningStep;
 
+mod bodiless;
 mod client;
 mod connect_timeout;
 mod failure;
 mod framing;
 mod layer;
-mod left_out;
 mod open_request;
 mod read_ahead;
 mod reply;
@@ -47,6 +47,7 @@ mod tests;
 mod trace;
 mod upload;
 
+pub(super) use bodiless::add_to_linker;
 pub(crate) use client::{Connections, HttpClient};
 pub(crate) use layer::PlatformLayer;
 pub use layer::{OutgoingBody, OutgoingError, OutgoingHttp};
@@ -63,6 +64,7 @@ pub(crate) struct Outgoing {
     guest: Box<str>,
     /// `None` before its first request.
     requests: Option<Arc<OpenRequests>>,
+    bodiless: Bodiless,
 }
 
 /// Sends requests under a guest's policy.
@@ -77,12 +79,17 @@ impl Outgoing {
     pub(crate) fn new(tenant: &Tenant, guest: &str) -> Self {
         let (client, connections) = (Arc::clone(&tenant.runtime.http), Arc::clone(&tenant.state.connections));
         let sender = Sender { client, connections, policy: Arc::clone(&tenant.live_policy) };
-        Self { sender, guest: guest.into(), requests: None }
+        Self { sender, guest: guest.into(), requests: None, bodiless: Bodiless::default() }
     }
 
     /// Whether a request or its reply is still under way.
     pub(crate) fn has_open_request(&self) -> bool {
         self.requests.as_ref().is_some_and(|requests| Arc::strong_count(requests) > 1)
+    }
+
+    /// Prepares for another call of the same instance.
+    pub(crate) fn end_call(&mut self) {
+        self.bodiless = Bodiless::default();
     }
 
     fn open_request(&mut self, target: &Uri) -> Result<(Arc<OpenRequest>, Caller), Error> {
@@ -144,7 +151,6 @@ fn refuse_echo<B>(request: &Request<B>) -> Result<(), Error> {
     if matches!(*request.method(), Method::TRACE | Method::CONNECT) { Err(Error::HttpRequestDenied) } else { Ok(()) }
 }
 
-/// Sends a request. A GET without a length leaves at once, and leaves again in chunks if its guest then writes a body.
 async fn send(
     pools: Arc<Pools>,
     request: Request<WasiBody>,
@@ -152,48 +158,21 @@ async fn send(
     open: Arc<OpenRequest>,
 ) -> Result<Response<WasiBody>, Error> {
     let (head, body) = framing::framed(request).await.into_parts();
-    let may_lose_body = framing::may_lose_body(&head, &body);
     let is_plain = matches!(head.method, Method::GET | Method::HEAD)
         && head.headers.get(CONTENT_LENGTH).is_none_or(|length| length == "0")
         && !head.headers.contains_key(TRANSFER_ENCODING)
         && body.size_hint().lower() == 0;
     let again = is_plain.then(|| head.clone());
     let (upload, request) = Upload::of(Request::from_parts(head, body), Arc::clone(&open));
-    let left_out = may_lose_body.then(|| {
-        let (left_out, content) = LeftOut::new();
-        upload.if_left_out(open.left_out.get_or_init(|| left_out).clone());
-        content
-    });
-    let sending = async {
-        match (attempt(pools.choose(request.uri()), request, options, &upload, &open).await, &again) {
-            // A server can close an idle connection just when that is used.
-            (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
-                trace::record_resend();
-                let request = Request::from_parts(head.clone(), WasiBody::default());
-                attempt((pools.single_use(), None), request, options, &Upload::empty(), &open).await
-            }
-            (answer, _) => answer,
+    match (attempt(pools.choose(request.uri()), request, options, &upload, &open).await, again) {
+        // A server can close an idle connection just when that is used.
+        (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
+            trace::record_resend();
+            let request = Request::from_parts(head, WasiBody::default());
+            attempt((pools.single_use(), None), request, options, &Upload::empty(), &open).await
         }
-    };
-    let (Some(mut left_out), Some(head)) = (left_out, &again) else { return sending.await };
-    let body = tokio::select! {
-        biased;
-        Ok(body) = &mut left_out => body,
-        answer = sending => {
-            // This also passes on content that has come by now.
-            open.check()?;
-            left_out.close();
-            match left_out.try_recv() {
-                Ok(body) => body,
-                Err(_) => return answer,
-            }
-        }
-    };
-    trace::record_resend();
-    let mut head = head.clone();
-    framing::send_in_chunks(&mut head);
-    let (upload, request) = Upload::of(Request::from_parts(head, body), Arc::clone(&open));
-    Box::pin(attempt(pools.choose(request.uri()), request, options, &upload, &open)).await
+        (answer, _) => answer,
+    }
 }
 
 async fn attempt(
@@ -245,6 +224,7 @@ impl WasiHttpHooks for Outgoing {
         // Only WASI 0.3 passes results between guest and host. For WASI 0.2, wasmtime gives a finished future here, and would log each
         // error that it gets back, without a name and without a limit.
         let has_result = Box::into_pin(result_of_response).now_or_never().is_none();
+        self.bodiless.end_body_of(&mut request);
         let span = trace::span(&request, self.sender.connections.account.label());
         if let Some(trace_headers) = &self.sender.client.trace_headers {
             trace_headers.add(&span, request.headers_mut());

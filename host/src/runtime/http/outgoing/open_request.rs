@@ -1,13 +1,12 @@
 //! A request from its start until its guest has read or dropped the reply: what it counts for, and whether its host is allowed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use http::Uri;
 use http::uri::Scheme;
 use wasmtime_wasi_http::Error;
 
-use super::left_out::LeftOut;
 use crate::account::{Account, MemoryShare};
 use crate::guest::PolicySource as _;
 use crate::runtime::GuestPolicy;
@@ -67,7 +66,6 @@ pub(super) struct OpenRequest {
     /// Its call names this host and port if it misses its deadline meanwhile.
     _upstream: Option<Arc<str>>,
     pub(super) permission: Option<Permission>,
-    pub(super) left_out: OnceLock<LeftOut>,
 }
 
 /// What a request counts for, in the limit of its instance and in the quota of its tenant.
@@ -132,18 +130,12 @@ impl OpenRequest {
         }
         requests.bytes.fetch_add(bytes, Relaxed);
         let share = Mutex::new(Share { bytes, memory });
-        Ok(Arc::new(Self { requests: Arc::clone(requests), share, _upstream: upstream, permission, left_out: OnceLock::new() }))
+        Ok(Arc::new(Self { requests: Arc::clone(requests), share, _upstream: upstream, permission }))
     }
 
     /// A request of the platform's layer. The guest's own request counts for it.
     pub(super) fn of_layer(permission: Permission) -> Arc<Self> {
-        Arc::new(Self {
-            requests: Arc::default(),
-            share: Mutex::default(),
-            _upstream: None,
-            permission: Some(permission),
-            left_out: OnceLock::new(),
-        })
+        Arc::new(Self { requests: Arc::default(), share: Mutex::default(), _upstream: None, permission: Some(permission) })
     }
 
     /// The request needs its connection no more, and the host keeps only these bytes of its reply.
@@ -155,11 +147,8 @@ impl OpenRequest {
         self.requests.bytes.fetch_sub(freed, Relaxed);
     }
 
-    /// Refuses to go on if the host was withdrawn, or if the reply is that to another request than the guest's.
+    /// Refuses to go on if the host was withdrawn.
     pub(super) fn check(&self) -> Result<(), Error> {
-        if self.left_out.get().is_some_and(LeftOut::is_lost) {
-            return Err(Error::HttpRequestLengthRequired);
-        }
         self.permission.as_ref().map_or(Ok(()), Permission::check)
     }
 

@@ -160,6 +160,7 @@ async fn empty_body_is_framed_as_servers_expect() {
         (Method::DELETE, written(1).0, Some("transfer-encoding: chunked")),
         (Method::POST, WasiBody::default(), Some("content-length: 0")),
         (Method::GET, WasiBody::default(), None),
+        (Method::GET, written(0).0, None),
     ] {
         let (_task, _server, head) = begin(method, None, body).await;
         assert_eq!(head.lines().find(|line| line.starts_with("transfer-") || line.starts_with("content-")), framing, "{head}");
@@ -179,25 +180,18 @@ async fn upload_that_breaks_after_an_early_success_fails_its_writes_and_its_resu
 }
 
 #[tokio::test]
-async fn get_leaves_again_in_chunks_if_its_body_comes_before_the_response() {
-    let (listener, (writes, content)) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), oneshot::channel::<Bytes>());
+async fn get_with_a_late_body_is_sent_once_in_chunks() {
+    let (writes, content) = oneshot::channel::<Bytes>();
     let body = StreamBody::new(stream::once(content).map(|content| Ok(Frame::data(content.unwrap()))));
-    let request = Request::get(format!("http://{}/", listener.local_addr().unwrap())).body(WasiBody::new(body)).unwrap();
-    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
-    let pools = connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
-    let _task = tokio::spawn(send(pools, request, RequestOptions::default(), Arc::default()));
-    let receive = async |end: &str| {
-        let (mut server, mut bytes) = (listener.accept().await.unwrap().0, Vec::new());
-        while !bytes.ends_with(end.as_bytes()) {
-            bytes.push(server.read_u8().await.unwrap());
-        }
-        (server, String::from_utf8(bytes).unwrap())
-    };
-    let (_first, head) = receive("\r\n\r\n").await;
-    assert!(!head.contains("chunked"), "{head}");
+    let (task, mut server, head) = begin(Method::GET, None, WasiBody::new(body)).await;
+    assert!(head.contains("transfer-encoding: chunked"), "{head}");
     writes.send("query".into()).unwrap();
-    let (_second, again) = timeout(PATIENCE, receive("0\r\n\r\n")).await.unwrap();
-    assert!(again.contains("transfer-encoding: chunked") && again.contains("query"), "{again}");
+    let mut chunks = [0; 15];
+    server.read_exact(&mut chunks).await.unwrap();
+    assert_eq!(&chunks, b"5\r\nquery\r\n0\r\n\r\n");
+    // The listener is closed, so a second attempt would be refused.
+    drop(server);
+    assert!(matches!(task.await.unwrap(), Err(Error::ConnectionTerminated)));
 }
 
 #[tokio::test]

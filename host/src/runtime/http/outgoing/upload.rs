@@ -17,7 +17,6 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::left_out::LeftOut;
 use super::open_request::OpenRequest;
 use super::socket;
 use super::streams::Stream;
@@ -90,8 +89,6 @@ struct Sent {
     unsent: Option<WasiBody>,
     response: Option<Responded>,
     reports_delivery: Option<watch::Sender<Option<bool>>>,
-    /// Takes the body if hyper drops it without a poll.
-    left_out: Option<LeftOut>,
     /// When the last part or the end was passed on.
     at: Option<Instant>,
     /// The connection's task, while it waits for the guest.
@@ -139,10 +136,6 @@ impl Upload {
         Self(Arc::new(Mutex::new(sent)))
     }
 
-    pub(super) fn if_left_out(&self, left_out: LeftOut) {
-        self.sent().left_out = Some(left_out);
-    }
-
     /// Notes the response. After a success with a [`Delivery`], the guest learns of a lost rest only from its writes, so these fail.
     pub(super) fn on_response<B>(&self, response: &Response<B>) {
         self.sent().response = Some(Responded { delivery: response.extensions().get().cloned() });
@@ -152,9 +145,7 @@ impl Upload {
     /// `None` if nothing of the upload is missing.
     fn delivery(&self) -> Option<Delivery> {
         let mut sent = self.sent();
-        // Many guests end the empty body of a GET only after they have the request's result.
-        let is_empty =
-            (sent.left_out.is_some() && !sent.has_content) || sent.rest.as_ref().is_some_and(|(body, _)| body.is_end_stream());
+        let is_empty = sent.rest.as_ref().is_some_and(|(body, _)| body.is_end_stream());
         let is_missing = sent.left != Some(0) && sent.is_whole != Some(true) && !is_empty;
         let (sender, receiver) = is_missing.then(|| watch::channel(sent.is_whole))?;
         sent.reports_delivery = Some(sender);
@@ -201,13 +192,13 @@ impl Upload {
         let mut sent = self.sent();
         let Some((body, _open)) = sent.rest.take() else { return false };
         (sent.is_abandoned, sent.watchdog) = (true, None);
-        let (waiter, left_out) = (sent.waiter.take(), sent.left_out.take().filter(|_| sent.at.is_none()));
-        sent.end(body.is_end_stream() || left_out.is_some());
-        match left_out {
-            Some(left_out) => left_out.watch(body),
-            // hyper does not ask for the end of a body that has reached its length.
-            None if sent.is_whole == Some(true) => discard_rest(body, sent.is_bounded),
-            None => sent.unsent = Some(body),
+        let waiter = sent.waiter.take();
+        sent.end(body.is_end_stream());
+        // hyper does not ask for the end of a body that has reached its length.
+        if sent.is_whole == Some(true) {
+            discard_rest(body, sent.is_bounded);
+        } else {
+            sent.unsent = Some(body);
         }
         drop(sent);
         waiter.into_iter().for_each(Waker::wake);
