@@ -185,7 +185,7 @@ async fn repeat(guest: &Guest, run: &GuestRun, times: NonZeroU32) -> Result<u8, 
 /// The policy of the configuration, extended by the options.
 pub(crate) fn policy(policy: GuestPolicy, rights: &Rights, timeout: Option<Duration>) -> GuestPolicy {
     let limits = policy.get_call_limits();
-    rights.extend(policy).call_limits(limits.deadline(timeout.or(limits.deadline)))
+    rights.extend(policy).call_limits(timeout.map_or(limits, |timeout| limits.deadline(timeout)))
 }
 
 /// Reads a number of runs.

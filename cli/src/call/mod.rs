@@ -61,7 +61,7 @@ pub(crate) struct Options {
     #[arg(long)]
     json: bool,
 
-    /// Ends a call that takes longer than this.
+    /// Ends a call that takes longer than this. By default the guest's `deadline` in the configuration, or else 30s.
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero, allow_hyphen_values = true)]
     timeout: Option<Duration>,
 

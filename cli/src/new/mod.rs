@@ -153,7 +153,7 @@ impl Template {
         let notes = [own.map_or("", |_| templates::text("notes/world.md")), templates::text(&format!("notes/{of_kind}.md"))];
         let usage = match kind {
             Kind::Guest => format!("bellwether run {component} --store redis://localhost"),
-            Kind::Http => format!("bellwether serve {component} --store redis://localhost --reuse 1000 --disconnect-grace 10s"),
+            Kind::Http => format!("bellwether serve {component} --store redis://localhost --reuse 1000"),
             Kind::Plugin => format!("bellwether call {component} {call} --parallel 4"),
             Kind::Serializer => format!("bellwether run app.wasm --serializer {component}"),
             Kind::Compressor => format!("bellwether run app.wasm --compressor {component}"),

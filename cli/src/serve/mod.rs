@@ -105,8 +105,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero)]
     timeout: Option<Duration>,
 
-    /// How long a handler can go on after its client has left, so that its `finally` runs and a slow value is stored. Its writes
-    /// fail meanwhile. By default the guest's `disconnect_grace` in the configuration, or else 0s, which cancels it at once.
+    /// How long a call that has begun can go on after its client has left. Its writes to the client fail meanwhile. By default the
+    /// guest's `disconnect_grace` in the configuration, or else 0s for GET and HEAD, and 30s for all other requests.
     #[arg(long, value_name = "TIME", value_parser = time::parse_with_unit)]
     disconnect_grace: Option<Duration>,
 
@@ -157,7 +157,7 @@ pub(crate) struct Options {
 const EXAMPLES: &str = "\
 Examples:
   bellwether serve app.wasm --listen 0.0.0.0:8080 --store redis://127.0.0.1:6379
-  bellwether serve app.wasm --disconnect-grace 10s   a handler can finish after its client has left
+  bellwether serve app.wasm --disconnect-grace 10s   a GET can finish after its client has left, too
   bellwether serve app.wasm --reuse 1000             an instance serves up to 1000 requests
   bellwether serve app.wasm --watch --access-log
   bellwether serve tickets.wasm                      then: curl localhost:8080/sell --json '{\"show\": \"Hamlet\"}'

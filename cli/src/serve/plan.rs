@@ -88,7 +88,7 @@ fn with_http_limits(limits: CallLimits, config: &HttpConfig, options: &Options) 
     limits
         .http_response(options.timeout.or(config.timeout).unwrap_or(limits.http_response))
         .http_body(options.max_body.or(config.max_body).unwrap_or(limits.http_body))
-        .disconnect_grace(options.disconnect_grace.unwrap_or(limits.disconnect_grace))
+        .disconnect_grace(options.disconnect_grace.or(limits.disconnect_grace))
 }
 
 /// How many requests each guest handles at once.

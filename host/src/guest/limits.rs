@@ -5,8 +5,9 @@ use std::time::Duration;
 /// What one call of a guest may use: a run of a program, a call of a plugin, or an HTTP request.
 /// [`TenantQuotas`](crate::runtime::TenantQuotas) limit all calls of a tenant together.
 ///
-/// By default a call has no deadline: if it loops or waits for ever, it runs until its future is dropped. Other tasks can run
-/// meanwhile, but a loop keeps a processor busy, and the guest keeps its locks. Set a deadline for every untrusted guest.
+/// By default a plugin's call has 30 s, and a handler has that time to begin its response. A program and a streamed response have no
+/// deadline. If one of them loops, other tasks can run meanwhile, but it keeps a processor busy and its locks held. Set a deadline for
+/// every untrusted guest.
 ///
 /// ```
 /// use std::time::Duration;
@@ -25,9 +26,13 @@ pub struct CallLimits {
     pub memory: u64,
     /// The elements of all its tables together. 1,000,000 by default.
     pub table: u64,
-    /// How long it may run, including the time it waits. A guest that computes is stopped as promptly as one that waits. By default
-    /// there is no limit.
+    /// How long it may run, including the time it waits. A guest that computes is stopped as promptly as one that waits.
+    ///
+    /// If this is not set, a plugin's call has 30 s, or `http_response` if it came as a request. Programs, handlers and the guests of a
+    /// [`GuestLimiter`](crate::runtime::GuestLimiter) then have no deadline.
     pub deadline: Option<Duration>,
+    /// Whether plugins have no deadline either, because the setter was given `None`.
+    pub(crate) spares_plugins: bool,
     /// How long it may compute, with the start of its instance and with the functions of the host that it calls. It can exceed this by
     /// a few milliseconds. By default there is no limit.
     pub processor_time: Option<Duration>,
@@ -60,9 +65,10 @@ pub struct CallLimits {
     pub http_concurrency: usize,
     /// How long a further request waits for its turn. 1 s by default. Then the answer is 503.
     pub http_wait: Duration,
-    /// How long an HTTP handler that has started can go on after its client has left, for example to bill the answer or to store a
-    /// slow value. Its writes fail as on a closed socket, and its other limits still apply. By default it is cancelled at once.
-    pub disconnect_grace: Duration,
+    /// How long a handler or a served plugin that has started can go on after its client has left. Its writes to the client fail as on
+    /// a closed socket, and its other limits still apply. If this is not set, a GET or a HEAD is cancelled at once, and any other
+    /// request has 30 s, so that no client can stop it between two changes.
+    pub disconnect_grace: Option<Duration>,
 }
 
 impl Default for CallLimits {
@@ -71,6 +77,7 @@ impl Default for CallLimits {
             memory: 256 << 20,
             table: 1_000_000,
             deadline: None,
+            spares_plugins: false,
             processor_time: None,
             call_bytes: 128 << 20,
             resources: 10_000,
@@ -85,7 +92,7 @@ impl Default for CallLimits {
             http_body: 16 << 20,
             http_concurrency: 1_000,
             http_wait: Duration::from_secs(1),
-            disconnect_grace: Duration::ZERO,
+            disconnect_grace: None,
         }
     }
 }
@@ -105,8 +112,6 @@ impl CallLimits {
     setters! {
         memory: u64,
         table: u64,
-        #[doc(alias = "timeout")]
-        deadline: impl Into<Option<Duration>>,
         #[doc(alias = "CPU time")]
         processor_time: impl Into<Option<Duration>>,
         call_bytes: u64,
@@ -122,6 +127,13 @@ impl CallLimits {
         http_body: u64,
         http_concurrency: usize,
         http_wait: Duration,
-        disconnect_grace: Duration,
+        disconnect_grace: impl Into<Option<Duration>>,
+    }
+
+    /// Sets [`deadline`](field@Self::deadline). `None` asks for no deadline, also for plugins.
+    #[doc(alias = "timeout")]
+    pub fn deadline(self, deadline: impl Into<Option<Duration>>) -> Self {
+        let deadline = deadline.into();
+        Self { deadline, spares_plugins: deadline.is_none(), ..self }
     }
 }

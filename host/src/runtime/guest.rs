@@ -113,7 +113,7 @@ impl Guest {
     /// # Errors
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
-        let mut call = self.loaded.admit(Origin::Call, Route::default()).await?;
+        let mut call = self.loaded.admit(Origin::Run, Route::default()).await?;
         let (build, mut sandbox) = self.builds.prepare(&self.loaded, &mut call, run, false).await?;
         let (loaded, outputs) = (self.loaded.clone(), sandbox.outputs.clone());
         let running = async move {

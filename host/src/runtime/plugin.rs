@@ -207,8 +207,9 @@ impl<W: PluginWorld> Plugin<W> {
     /// Calls a function of a new instance, or with [reuse](super::GuestPolicy::reuse) of one that has served earlier calls. `function` gets the
     /// instance and its store, whose data is a [`Host`]. [`call!`](crate::call) writes that closure for you.
     ///
-    /// The locks that the instance still holds afterwards are released. Dropping the future ends the call, and releases them too. The
-    /// policy's deadline includes the start.
+    /// The locks that the instance still holds afterwards are released. Dropping the future ends the call, and releases them too. A
+    /// server drops the future of a request whose client leaves, so give a call that changes something a task of its own there.
+    /// The policy's deadline, by default 30 s, includes the start.
     ///
     /// # Errors
     /// [`GuestError`] if the plugin trapped, exceeded a limit, or could not be started.

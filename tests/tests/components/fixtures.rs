@@ -19,7 +19,9 @@ pub(crate) fn granted() -> GuestPolicy {
 }
 
 /// The same with limits. An HTTP handler gets a day for its response, so that it can wait and compute as long as other guests.
+/// A plugin has only a deadline that these limits set, because a slow machine can exceed the default.
 pub(crate) fn within(limits: CallLimits) -> GuestPolicy {
+    let limits = limits.deadline(limits.deadline);
     GuestPolicy::default().grant(Grant::all()).call_limits(limits.http_response(Duration::from_hours(24)))
 }
 

@@ -162,6 +162,21 @@ async fn plugin_call_ends_at_its_deadline_and_with_typed_errors() {
 }
 
 #[tokio::test]
+async fn plugin_that_hangs_with_a_lock_ends_after_30_s_by_default() {
+    let (runtime, plugins) = runtime("memory:").await;
+    let rule = load(&runtime, &plugins, granted().call_limits(CallLimits::default())).await;
+    let mut instance = rule.start().await.unwrap();
+    tokio::time::pause();
+    let of_instance = instance.call(|rule, store| Box::pin(rule.call_misbehave(store, "sleep"))).await;
+    for end in [of_instance, misbehave(&rule, "hold report; sleep").await] {
+        assert!(matches!(end, Err(GuestError::Deadline { deadline, .. }) if deadline == Duration::from_secs(30)), "{end:?}");
+    }
+    tokio::time::resume();
+    runtime.wait_idle().await;
+    assert!(!is_locked(&runtime, "report").await);
+}
+
+#[tokio::test]
 async fn plugin_has_an_instance_for_each_call_unless_one_is_started() {
     let (_runtime, rule) = rule().await;
     for _ in 0..2 {

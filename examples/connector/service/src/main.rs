@@ -78,7 +78,7 @@ async fn main() -> anyhow::Result<ExitCode> {
     println!("listening on http://{}", listener.local_addr()?);
     let routes = Router::new().route("/hooks/{tenant}", post(deliver)).with_state(Arc::new(connectors));
     axum::serve(listener, routes).with_graceful_shutdown(async { _ = tokio::signal::ctrl_c().await }).await?;
-    runtime.shutdown_within(Duration::ZERO).await;
+    runtime.shutdown_within(Duration::from_secs(10)).await; // for deliveries whose sender has left
     Ok(ExitCode::SUCCESS)
 }
 
@@ -91,7 +91,11 @@ async fn deliver(
 ) -> (StatusCode, &'static str) {
     let Some(connector) = connectors.get(&tenant) else { return (StatusCode::NOT_FOUND, "no such tenant") };
     let signature = headers.get("x-signature").and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let (status, why) = match bellwether::call!(connector, call_deliver(&body, signature)).await {
+    let (connector, signature) = (connector.clone(), signature.to_owned());
+    // On a task, so that a sender that leaves cannot stop a delivery halfway. The deadline bounds it.
+    let delivery = tokio::spawn(async move { bellwether::call!(connector, call_deliver(&body, &signature)).await });
+    let Ok(delivered) = delivery.await else { return (StatusCode::INTERNAL_SERVER_ERROR, "try again") };
+    let (status, why) = match delivered {
         Ok(Ok(Outcome::Forwarded)) => return (StatusCode::OK, "forwarded"),
         Ok(Ok(Outcome::Duplicate)) => return (StatusCode::OK, "duplicate"),
         Ok(Ok(Outcome::Rejected)) => return (StatusCode::UNAUTHORIZED, "rejected"),

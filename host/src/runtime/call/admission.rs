@@ -63,7 +63,7 @@ impl Loaded {
                 Meters::default().and(&processor_time.map(CallMeter::with_processor_time))
             }
             Origin::WarmStart => Meters::default(),
-            Origin::Call | Origin::Instance { .. } | Origin::Request(_) => Meters::current(),
+            Origin::Run | Origin::Call | Origin::Instance { .. } | Origin::Request(_) => Meters::current(),
         };
         let own = limits.processor_time.map(CallMeter::with_processor_time);
         let meters = meters.and(outer.iter().flat_map(|outer| outer.meters.all())).and(&own);
@@ -73,7 +73,7 @@ impl Loaded {
         }
         Ok(Call {
             context: CallContext::new(self, outer, &permits, meters),
-            deadline: ranking.deadline.map(Deadline::after),
+            deadline: ranking.deadline.or(origin.default_deadline(&limits)).map(Deadline::after),
             ranking,
             route,
             attendance: None,

@@ -92,7 +92,8 @@ impl Loaded {
     fn drive<R: Send + 'static>(&self, span: Span, mut call: Call, work: Work<R>) -> impl Future<Output = Result<R, GuestError>> {
         let (deadline, is_measured) = (call.deadline, !call.context.meters.is_empty());
         let Ranking { is_awaited, holds_locks, shedding, http_response, reporting, .. } = call.ranking;
-        let limits = TimeLimits { deadline: deadline.map(|it| it.at), response: http_response.map(|it| Deadline::after(it).at) };
+        let ranked = call.ranking.deadline.and(deadline);
+        let limits = TimeLimits { deadline: ranked.map(|it| it.at), response: http_response.map(|it| Deadline::after(it).at) };
         let earlier = limits.in_order().next().filter(|_| shedding == Shedding::UntilItRuns);
         let overload = earlier.map(|(limit, _)| Overload { limit, reporting });
         let treatment = Treatment {

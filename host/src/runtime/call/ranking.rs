@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::refusal::Reporting;
 use crate::account::turns::{Rank, Turns};
+use crate::guest::CallLimits;
 use crate::runtime::cpu::scheduler::TimeLimits;
 
 /// How long a turn is kept for a nested call that is not polled. A guest's imports are not polled while it computes or pauses.
@@ -13,7 +14,9 @@ const COLLECTING: Duration = Duration::from_secs(1);
 /// Why guest code is to run.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
-    /// A run of a program, or a call of a plugin that gets its instance from the host.
+    /// A run of a program.
+    Run,
+    /// A call of a plugin that gets its instance from the host.
     Call,
     /// A call of an instance that its caller keeps. That may have a lock or a claim from an earlier call.
     Instance { holds_locks: bool },
@@ -24,6 +27,17 @@ pub(crate) enum Origin<'a> {
     TrialStart { timeout: Duration, processor_time: Option<Duration> },
     /// A start in advance. It is inside no call, because it outlives the one that causes it.
     WarmStart,
+}
+
+/// The deadline of a plugin's call, unless its policy sets one.
+const PLUGIN_DEADLINE: Duration = Duration::from_secs(30);
+
+impl Origin<'_> {
+    /// Ends a call that hangs, if its policy has no deadline. It says nothing of how long callers wait, so no [`Ranking`] has it.
+    pub(super) fn default_deadline(self, limits: &CallLimits) -> Option<Duration> {
+        // `http_response` bounds a plugin's call that came as a request.
+        (matches!(self, Self::Call | Self::Instance { .. }) && !limits.spares_plugins).then_some(PLUGIN_DEADLINE)
+    }
 }
 
 /// The limits of a handler's requests.
@@ -125,6 +139,15 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn default_deadline_is_only_for_calls_of_plugins() {
+        let requests = RequestLimits { turns: &Turns::new(None), concurrency: 1, wait: SECOND, response: SECOND };
+        let origins = [Origin::Call, Origin::Instance { holds_locks: true }, Origin::Run, Origin::Request(&requests)];
+        let deadlines = |limits: CallLimits| origins.map(|origin| origin.default_deadline(&limits));
+        assert_eq!(deadlines(CallLimits::default()), [Some(30 * SECOND), Some(30 * SECOND), None, None]);
+        assert_eq!(deadlines(CallLimits::default().deadline(None)), [None; 4]);
+    }
 
     #[test]
     fn ranking_lets_a_call_pass_only_if_others_wait_for_it() {

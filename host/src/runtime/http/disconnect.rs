@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_channel::oneshot::Receiver;
-use http::Response;
+use http::{Method, Response};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 use wasmtime_wasi_http::WasiBody;
@@ -16,6 +16,13 @@ use super::handler::Handler;
 use super::{HttpGuest, in_time};
 use crate::clock::after;
 use crate::runtime::cpu::scheduler::Attendance;
+
+const SETTING: &str = "`--disconnect-grace`, or the guest's `disconnect_grace`";
+
+/// The grace period of a request, unless the limits set one. Only a request that changes nothing can end at any point.
+pub(super) fn default_grace(method: &Method) -> Duration {
+    if matches!(*method, Method::GET | Method::HEAD) { Duration::ZERO } else { Duration::from_secs(30) }
+}
 
 /// The beginning of a response, which a handler still owes.
 pub(super) struct AwaitedHead {
@@ -44,10 +51,7 @@ impl Drop for Attended {
         if self.grace.is_zero() {
             // Clients often give up a request that has no answer yet, and have then got nothing that could be billed.
             if self.awaited.is_none() {
-                log_cancellation(
-                    &self.guest,
-                    "a client has left in mid-response, so its handler is cancelled: to let it finish, give",
-                );
+                log_cancellation(&self.guest);
             }
         } else if let Ok(runtime) = Handle::try_current()
             // A handler that has not run has nothing to finish.
@@ -78,7 +82,7 @@ async fn go_on(mut handler: Handler, awaited: Option<AwaitedHead>, progress: Arc
         ended = timeout_at(end, handler.end()) => match ended {
             Ok(Some(Err(why))) => why.to_string(),
             Ok(_) => return,
-            Err(_) => return log_cancellation(&guest, "a handler is cancelled at the end of its grace period: to give it longer, raise"),
+            Err(_) => format!("the call was cancelled at the end of its grace period: to give it longer, raise {SETTING}"),
         },
         why = too_late => why,
     };
@@ -91,9 +95,13 @@ async fn go_on(mut handler: Handler, awaited: Option<AwaitedHead>, progress: Arc
 }
 
 /// Only the first one of a guest is logged, because clients leave all the time.
-fn log_cancellation(guest: &HttpGuest, beginning: &str) {
+fn log_cancellation(guest: &HttpGuest) {
     if !guest.0.has_logged_cancellation.swap(true, Relaxed) {
         let (tenant, guest) = (guest.0.loaded.account().label(), guest.name());
-        tracing::warn!(tenant, guest, "{beginning} `--disconnect-grace`, or the guest's `disconnect_grace`");
+        tracing::warn!(
+            tenant,
+            guest,
+            "a client has left in mid-response, so its handler is cancelled: to let it finish, give {SETTING}"
+        );
     }
 }

@@ -73,7 +73,7 @@ mod plugin;
 
 pub use body::ResponseBody;
 use body::{LimitedBody, Progress};
-use disconnect::{Attended, AwaitedHead};
+use disconnect::{Attended, AwaitedHead, default_grace};
 use failure::Failure;
 pub use failure::problem_response;
 use handler::Handler;
@@ -315,6 +315,7 @@ impl HttpGuest {
             return Err(Failure::too_large(max));
         }
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
+        let grace = disconnect_grace.unwrap_or_else(|| default_grace(request.method()));
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
         let Shared { loaded, turns, departed, .. } = &*self.0;
         let route = if let Callee::Function(_, target) = &callee { target.route() } else { Route::of_request(&request) };
@@ -326,7 +327,7 @@ impl HttpGuest {
         let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress), attendance: Arc::clone(&attendance) };
         let handler = self.start(callee, exchange, call, http_response).await.map_err(|why| Failure::before_call(&why))?;
         let awaited = Some(AwaitedHead { head, since: Instant::now(), limit: http_response });
-        let mut attended = Attended { handler, awaited, progress, attendance, guest: self.clone(), grace: disconnect_grace };
+        let mut attended = Attended { handler, awaited, progress, attendance, guest: self.clone(), grace };
         // The grace is for a client that leaves, not for a handler that has broken a limit.
         let (head, body) = self.head(&mut attended, max).await.inspect_err(|_| drop(attended.handler.take()))?.into_parts();
         attended.awaited = None;

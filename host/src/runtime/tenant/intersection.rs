@@ -64,6 +64,7 @@ fn limits(one: &CallLimits, other: &CallLimits) -> CallLimits {
         memory: one.memory.min(other.memory),
         table: one.table.min(other.table),
         deadline: lower(one.deadline, other.deadline),
+        spares_plugins: one.spares_plugins && other.spares_plugins,
         processor_time: lower(one.processor_time, other.processor_time),
         call_bytes: one.call_bytes.min(other.call_bytes),
         resources: one.resources.min(other.resources),
@@ -78,7 +79,7 @@ fn limits(one: &CallLimits, other: &CallLimits) -> CallLimits {
         http_body: one.http_body.min(other.http_body),
         http_concurrency: one.http_concurrency.min(other.http_concurrency),
         http_wait: one.http_wait.min(other.http_wait),
-        disconnect_grace: one.disconnect_grace.min(other.disconnect_grace),
+        disconnect_grace: lower(one.disconnect_grace, other.disconnect_grace),
     }
 }
 
@@ -171,6 +172,14 @@ mod tests {
         for other in ["/srv", "/srv/shop/link", "/srv/shops", "/srv/shop/../other"] {
             assert_eq!(directory(&given, &at(other, "/", true)), None, "{other}");
         }
+    }
+
+    #[test]
+    fn intersection_takes_a_time_that_only_one_policy_sets() {
+        let (unset, minute) = (CallLimits::default(), Duration::from_mins(1));
+        let set = unset.deadline(minute).disconnect_grace(minute);
+        assert_eq!([limits(&unset, &set), limits(&set, &unset)], [set; 2]);
+        assert_eq!(limits(&unset.deadline(None), &unset), unset, "only both together lift the deadline of plugins");
     }
 
     #[test]

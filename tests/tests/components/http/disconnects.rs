@@ -25,15 +25,15 @@ async fn is_billed(runtime: &Runtime, guest: &HttpGuest, customer: &str) -> bool
 }
 
 /// Leaves while the handler waits for the lock `gate`. False if the request has ended before the handler has got there.
-async fn leave_before_the_response(runtime: &Runtime, guest: &HttpGuest, customer: &str) -> bool {
+async fn leave_before_the_response(runtime: &Runtime, guest: &HttpGuest, method: &str, customer: &str) -> bool {
     let started = async {
         while !is_locked(runtime, &format!("serving-{customer}")).await {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    let path = format!("/bill/gate/{customer}");
+    let request = Request::builder().method(method).uri(format!("http://example.com/bill/gate/{customer}"));
     tokio::select! {
-        _ = send(guest, &path) => false,
+        _ = guest.handle(request.body(Full::<Bytes>::default()).unwrap()) => false,
         () = started => true,
     }
 }
@@ -64,10 +64,27 @@ async fn http_handler_with_a_grace_outlives_a_client_that_leaves_before_the_resp
     let runtime = runtime("memory:").await;
     for (number, guest) in all(&runtime, with_grace(HOUR)).await.iter().enumerate() {
         let gate = runtime.locks().lock("gate").acquire().await.unwrap();
-        assert!(leave_before_the_response(&runtime, guest, &number.to_string()).await);
+        assert!(leave_before_the_response(&runtime, guest, "GET", &number.to_string()).await);
         assert!(guest.wait_idle().now_or_never().is_none(), "it still counts as a request");
         gate.release().await.unwrap();
         assert!(is_billed(&runtime, guest, &number.to_string()).await, "{number}");
+    }
+}
+
+#[tokio::test]
+async fn http_handler_outlives_its_client_by_default_unless_the_request_only_reads() {
+    let (unset, none) = (CallLimits::default(), with_grace(Duration::ZERO));
+    for (limits, method, goes_on) in
+        [(unset, "POST", true), (unset, "DELETE", true), (unset, "GET", false), (unset, "HEAD", false), (none, "POST", false)]
+    {
+        let runtime = runtime("memory:").await;
+        for (number, guest) in all(&runtime, limits).await.iter().enumerate() {
+            let gate = runtime.locks().lock("gate").acquire().await.unwrap();
+            assert!(leave_before_the_response(&runtime, guest, method, &number.to_string()).await);
+            // A handler that is cancelled ends while the gate is closed.
+            let _closed = (!goes_on).then_some(gate);
+            assert_eq!(is_billed(&runtime, guest, &number.to_string()).await, goes_on, "{method}, {number}");
+        }
     }
 }
 
@@ -77,7 +94,7 @@ async fn http_handler_without_a_client_ends_with_its_grace_or_another_limit() {
         let runtime = runtime("memory:").await;
         let _gate = runtime.locks().lock("gate").acquire().await.unwrap();
         for guest in all(&runtime, limits).await {
-            leave_before_the_response(&runtime, &guest, "ann").await;
+            leave_before_the_response(&runtime, &guest, "GET", "ann").await;
             assert!(!is_billed(&runtime, &guest, "ann").await);
             runtime.wait_idle().await;
             assert!(!is_locked(&runtime, "serving-ann").await);

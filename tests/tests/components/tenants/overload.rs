@@ -110,7 +110,9 @@ async fn overload_of_one_route_spares_a_cheap_one() {
 #[tokio::test]
 async fn batch_without_deadlines_completes_and_its_first_call_ends_early() {
     let (runtime, work) = (runtime().await, computing(Duration::from_millis(30)).await);
-    let (tenant, guest) = Kind::Plugin.add(&runtime, "shop", with_quotas(|quotas| quotas.cores(0.1))).await;
+    // The default deadline of plugins must not change the order.
+    let policy = with_quotas(|quotas| quotas.cores(0.1)).call_limits(CallLimits::default());
+    let (tenant, guest) = Kind::Plugin.add(&runtime, "shop", policy).await;
     let calls: FuturesUnordered<_> = (0..12).map(|_| guest.answers(&work, "ok")).collect();
     let used: Vec<_> = calls.map(|()| tenant.usage().processor_time).collect().await;
     assert!(used[0] < used[11] / 2, "{used:?}");

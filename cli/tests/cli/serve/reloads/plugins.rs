@@ -138,10 +138,10 @@ fn plugin_has_five_outcomes_that_clients_can_tell_apart() {
 }
 
 #[test]
-fn plugin_finishes_after_its_client_has_left_only_with_a_grace_period() {
-    for (grace, next) in [("0s", 1), ("1m", 2)] {
+fn plugin_finishes_after_its_client_has_left_unless_its_grace_period_is_zero() {
+    for (grace, next) in [(&["--disconnect-grace=0s"][..], 1), (&["--disconnect-grace=1m"], 2), (&[], 2)] {
         let port = free_port();
-        let serving = Serving::of_plugin(&["--disconnect-grace", grace, "--metrics", &format!("127.0.0.1:{port}")]);
+        let serving = Serving::of_plugin(&[grace, &["--metrics", &format!("127.0.0.1:{port}")]].concat());
         let wait = if next == 1 { 600_000 } else { 2000 };
         let client =
             begin(TcpStream::connect(&serving.address).unwrap(), "POST /count", JSON, &json!({ "after-ms": wait }).to_string());
