@@ -69,9 +69,8 @@ fn kind(item: &Counterparts<'_>) -> Option<Kind> {
 
     match (head_of(item.stored)?, head_of(item.read)?) {
         (Array(_), Array(_)) => is_filtered(item).then_some(Kind::Filtered),
-        (Simple(_) | Text(Some(0)), _) | (Map(_), Map(_)) => None,
         // A reader of `1` or `"no"` as a boolean takes any other item too.
-        (_, Simple(simple::FALSE | simple::TRUE)) => None,
+        (_, Simple(simple::FALSE | simple::TRUE)) | (Simple(_) | Text(Some(0)), _) | (Map(_), Map(_)) => None,
         (Positive(0) | Negative(0), _) => Some(Kind::OtherNumber),
         (Positive(_) | Negative(_) | Float(_), _) if may_be_form_of(item.stored, item.read) => Some(Kind::OtherNumber),
         (Positive(_) | Negative(_) | Float(_), _) => Some(Kind::Number),

@@ -182,12 +182,12 @@ impl Vacancy {
             let (Some(fills), Some(results)) = (rest.split_off(..count), open.split_off_mut(..count)) else { break };
             match check_tags(cache.tags.iter().chain(tags)) {
                 Ok(tags) => {
-                    let expiry = cache.inner.expiry.for_computed(expire);
-                    let kept = expiry.longest(expire);
+                    let rules = cache.inner.expiry.for_computed(expire);
+                    let kept = rules.longest(expire);
                     let options =
                         AnswerOptions { tags: &tags, kept: kept.clone().unwrap_or_default(), ..AnswerOptions::default() };
                     // Each entry gets a lifetime of its own, so that jitter spreads the expiries.
-                    let lifetime = || expiry.lifetime(expire);
+                    let lifetime = || rules.lifetime(expire);
                     let fill = async { cache.fill_vacancies(fills, results, &lifetime, options).await.and(kept) };
                     _ = cache.timed(Operation::FillMany, fill).await;
                 }

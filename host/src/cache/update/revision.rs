@@ -225,8 +225,8 @@ impl Revision {
     ) -> Result<Option<Committed>, Error> {
         let Self { cache, key, seen, .. } = self;
         // An update gives no entry a stale period, because it cannot know that anybody computes the value.
-        let (expiry, has_stale_period) = (cache.inner.expiry, self.header().is_some_and(|header| header.expires.is_some()));
-        let lifetime = if has_stale_period { expiry.full_lifetime(expire) } else { expiry.exact_lifetime(expire) }?;
+        let (rules, has_stale_period) = (cache.inner.expiry, self.header().is_some_and(|header| header.expires.is_some()));
+        let lifetime = if has_stale_period { rules.full_lifetime(expire) } else { rules.exact_lifetime(expire) }?;
         let (value, restarts, done) = match change {
             CborChange::Delete if seen.stored.is_some() => {
                 return Ok(cache.swap(key, seen.stored.as_ref(), Replacement::Nothing).await?.then_some(Committed::Done));

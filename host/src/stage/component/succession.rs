@@ -56,7 +56,9 @@ pub(super) fn check(present: &Build, new: &Build, owner: Option<&Arc<Account>>) 
         ));
     }
     // The next build may come before these entries are used again.
-    used.iter().for_each(|entry| new.stage.samples.offer(&entry.value));
+    for entry in &used {
+        new.stage.samples.offer(&entry.value);
+    }
     Ok(())
 }
 

@@ -222,7 +222,10 @@ pub(super) async fn counter_and_marker_get_no_stale_period(store: Shared, name: 
             let lives = async |hours: u32| {
                 let ttl = cache.ttl(key).await.unwrap();
                 let most = (hours + stale) * HOUR;
-                assert!(matches!(ttl, Ttl::Remaining(left) if most - HOUR / 2 < left && left <= most), "{key}: {ttl:?}");
+                assert!(
+                    matches!(ttl, Ttl::Remaining(left) if most.saturating_sub(HOUR / 2) < left && left <= most),
+                    "{key}: {ttl:?}"
+                );
             };
             lives(2).await;
             cache.touch(key, Some(4 * HOUR)).await.unwrap();
