@@ -48,9 +48,8 @@ export interface CacheOptions<T = unknown> {
    */
   plain?: boolean;
   /**
-   * For stored data that `parse` replaces, as with a fallback, and that the function of an update does not change. `true` keeps the stored
-   * data, and `false` stores the replacement. Without this option, the update throws `EncodeError`. `false` also drops the fields that
-   * `parse` reads and does not return.
+   * An update keeps stored data that `parse` replaces, as with a fallback, if its function does not change that part. `false` stores the
+   * replacement instead, and drops the fields that `parse` reads and does not return.
    */
   keepStored?: boolean;
 }

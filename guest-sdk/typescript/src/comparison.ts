@@ -8,9 +8,8 @@ import { isWellFormed } from "./text";
 
 type Parts = Record<string, unknown>;
 
-/** Whether both have the same types and data. A bigint may be read as a number at each place where `old` has an integer. */
-export function isSame(given: unknown, read: unknown, old?: unknown, seen = new Map<object, object>()): boolean {
-  if (typeof given === "bigint" && (typeof old === "bigint" || Number.isInteger(old))) return Object.is(dataOf(given), dataOf(read));
+/** Whether both have the same types and data. */
+function isSame(given: unknown, read: unknown, seen = new Map<object, object>()): boolean {
   if (!isObject(given) || !isObject(read)) return Object.is(given, read);
   // A `parse` can build cycles.
   if (seen.get(given) === read) return true;
@@ -22,12 +21,11 @@ export function isSame(given: unknown, read: unknown, old?: unknown, seen = new 
   if (!isPlain && (!isObject(a) || !isObject(b) || a instanceof Uint8Array)) return isSameLeaf(a, b);
   if (!isPlain && isInstance(given) && !keepsPrivateData(given, read)) return false;
   const keys = keysOfBoth(a as Parts, b as Parts);
-  const was = old === undefined ? undefined : (dataOf(old) as Parts | null);
   for (let at = 0; at < keys.length; at++) {
     const key = keys[at] as string;
     const part = (a as Parts)[key];
     const other = (b as Parts)[key];
-    if (!isSamePrimitive(part, other) && !isSame(part, other, was?.[key], seen)) return false;
+    if (!isSamePrimitive(part, other) && !isSame(part, other, seen)) return false;
   }
   return true;
 }

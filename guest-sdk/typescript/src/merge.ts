@@ -4,7 +4,7 @@ import { TAG, decode } from "./cbor";
 import { type Item, MAJOR, headOf, isSameBytes, joinBytes, splitItem } from "./cbor-items";
 import type { Edits } from "./migration/edits";
 import { type Fields, type Path, fieldsOf, idOf, itemsOf } from "./paths";
-import { type Unseen, hasConvertedKey, lacksItems, placesOf, sourcesOf, unseen, unseenOfConverted } from "./unseen";
+import { type Unseen, hasConvertedKey, isMoved, isRearranged, lacksItems, placesOf, sourcesOf, unseen, unseenOfConverted } from "./unseen";
 
 /** An item that is written whole, and the stored one whose place it takes. */
 export interface Replacement {
@@ -52,9 +52,11 @@ class Merger {
     const hasTag = (before.major === after.major ? stored : after).major === MAJOR.tag;
     const [sources, oldItems, items] = [itemsOf(stored), itemsOf(before), itemsOf(after)];
     if (sources && oldItems && items) {
-      if (edits && lacksItems(sources, oldItems, edits)) {
-        if (!isSameBytes(before.bytes, after.bytes)) this.lost.push({ path, isReplaced: true });
-        else if (this.#stays(path)) return void this.chunks.push(stored.bytes);
+      if (edits && !isSameBytes(before.bytes, after.bytes)) {
+        if (lacksItems(sources, oldItems, edits)) this.lost.push({ path, isReplaced: true });
+      } else if (edits && isRearranged(sources, oldItems, edits) && this.#stays(path)) {
+        if (stored.major === MAJOR.tag) this.chunks.push(headOf(MAJOR.tag, TAG.set));
+        return this.#storedList(sources, oldItems, edits, path);
       }
       if (hasTag) this.chunks.push(headOf(MAJOR.tag, TAG.set));
       return this.#list(sourcesOf(sources, oldItems, edits), oldItems, items, edits, path);
@@ -117,8 +119,7 @@ class Merger {
     for (const [step, item] of after.entries()) {
       const place = places.get(step) ?? -1;
       const [source, inner] = [sources[place], edits?.parts?.get(place)];
-      // `parse` has only moved the stored item, as by sorting the list.
-      if (source && inner && !inner.parts && known.has(idOf(source))) this.#replace(item, source, { parent, step });
+      if (source && isMoved(source, inner, known)) this.#replace(item, source, { parent, step });
       else this.item(source, before[place], item, inner, { parent, step });
     }
     // A new item may be a changed one, which is written whole.
@@ -129,6 +130,18 @@ class Merger {
       const part: Parameters<typeof unseen> = [sources[step], item, edits?.parts?.get(step), { parent, step }];
       if (hasNew) unseen(...part).forEach((lost) => this.lost.push(lost));
       else this.#removed.push(part);
+    }
+  }
+
+  /** For a list that only `parse` has changed. All stored items stay in their order, and records get their defaults. */
+  #storedList(stored: Item[], before: Item[], edits: Edits, parent: Path): void {
+    const places = new Map(sourcesOf(stored, before, edits).map((source, at) => [source, at]));
+    this.chunks.push(headOf(MAJOR.list, stored.length));
+    for (const source of stored) {
+      const step = places.get(source) ?? -1;
+      const [item, inner] = [before[step], edits.parts?.get(step)];
+      if (item && inner?.parts) this.item(source, item, item, inner, { parent, step });
+      else this.chunks.push(source.bytes);
     }
   }
 

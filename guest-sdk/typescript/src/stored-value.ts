@@ -6,7 +6,7 @@
 import { orUndefined } from "./calls";
 import { type DateTexts, EXACT, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, ownBytes, plainFormOf } from "./cbor";
 import { type Item, MAJOR, isInteger, isSameBytes, joinBytes, splitItem } from "./cbor-items";
-import { isSame, isSameReading, keepsTypes } from "./comparison";
+import { isSameData, isSameReading, keepsTypes } from "./comparison";
 import { type Merged, type Replacement, merge } from "./merge";
 import { type Edits, editsOf } from "./migration/edits";
 import { keeping } from "./migration/kept";
@@ -90,8 +90,8 @@ export class StoredValue<T> {
   }
 
   /** With `keepStored: false`, the data that `parse` has replaced may go. */
-  #unaccepted(lost: Unseen[]): Path[] {
-    return lost.filter(({ isReplaced }) => !isReplaced || this.#values.keepStored !== false).map(({ path }) => path);
+  #unaccepted(lost: Unseen[]): Unseen[] {
+    return lost.filter(({ isReplaced }) => !isReplaced || this.#values.keepStored);
   }
 
   /** Throws if a value leaves Python's exact form, unless the result has removed all that needs this form. */
@@ -121,16 +121,17 @@ export class StoredValue<T> {
       const isAsGiven = whole?.isAsGiven && !this.#values.hasParse;
       return { ...(whole ?? { ...plain, change: undefined }), cbor, isExact, value, isAsGiven };
     }
-    // Integers stay plain for `increment` and for other readers, so a bigint in their place is a change. A missing entry is a counter at 0.
-    return !isExact && isSame(expected, value, this.#cbor ? decode(this.#cbor) : 0) ? { ...plain, cbor, isExact, value } : undefined;
+    // A counter stays plain for `increment`, so a bigint in its place is a change. A missing entry is a counter at 0.
+    const isCounter = isInteger(cbor) && (this.#cbor === undefined || isInteger(this.#cbor));
+    return isCounter && typeof expected === "bigint" && isSameData(expected, value) ? { ...plain, cbor, isExact, value } : undefined;
   }
 
-  /** Applies the option `keepStored` to a merge. */
+  /** Puts back the stored data that only `parse` has replaced, unless the cache has `keepStored: false`. */
   #withStoredData(written: Written<T>, result: Forms, candidate: Candidate, { replaced, lost: unplaced }: Merged): [Written<T>, Losses] {
     const { keepStored, hasParse } = this.#values;
     if (!hasParse) return [written, {}];
     const lost = this.#unaccepted(unplaced);
-    if (!keepStored || replaced.length === 0) return [written, { lost, replaced: keepStored === false ? [] : replaced }];
+    if (!keepStored || replaced.length === 0) return [written, { lost }];
     const { start, stored, before, after, edits, fits } = candidate;
     const usual = this.#formsOf(written.value);
     const wanted = [itemOf(usual), itemOf(result)];
@@ -143,7 +144,8 @@ export class StoredValue<T> {
       return this.#repeatable(differences(itemOf(this.#formsOf(value)), wanted), written.cbor, usual);
     };
     const merged = keeping(replaced, (keeps) => merge(stored, before, after, edits, keeps), misread);
-    return merged ? [kept, { lost: [...this.#unaccepted(merged.lost), ...merged.replaced] }] : [written, { lost: [...lost, ...replaced] }];
+    const unkept = (merged?.replaced ?? replaced).map((path) => ({ path, isReplaced: true }));
+    return merged ? [kept, { lost: [...merged.lost, ...unkept] }] : [written, { lost: [...lost, ...unkept] }];
   }
 
   /** The places at which `parse` changes its own result, for the old value or for the new one. */
@@ -191,7 +193,7 @@ export class StoredValue<T> {
     if (!values.hasParse || stored === undefined || before?.plain === undefined) return undefined;
     const parse = (value: unknown) => orUndefined(() => values.parse(value));
     const copyOf = (plain: Uint8Array, exact?: Uint8Array) => () => decode(exact ? joinBytes([EXACT, exact]) : plain);
-    return editsOf(parse, () => decode(stored), copyOf(before.plain.cbor, before.exact), copyOf(plain, exact), values.keepStored !== false);
+    return editsOf(parse, () => decode(stored), copyOf(before.plain.cbor, before.exact), copyOf(plain, exact), values.keepStored);
   }
 
   /** A merge in each form that the entry may have, beginning with its present form. */

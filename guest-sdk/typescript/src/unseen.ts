@@ -19,7 +19,8 @@ export function unseen(stored: Item | undefined, before: Item | undefined, edits
   if (storedItems && items) {
     if (edits && lacksItems(storedItems, items, edits)) return [{ path, isReplaced: true }];
     const sources = sourcesOf(storedItems, items, edits);
-    return items.flatMap((item, step) => unseen(sources[step], item, edits?.parts?.get(step), { parent: path, step }));
+    const inner = items.flatMap((item, step) => unseen(sources[step], item, edits?.parts?.get(step), { parent: path, step }));
+    return edits && isRearranged(storedItems, items, edits) ? [{ path, isReplaced: true }, ...inner] : inner;
   }
   const [kept, old] = [fieldsOf(stored), fieldsOf(before)];
   if (!kept || !old || hasConvertedKey(kept, old)) return edits ? [{ path, isReplaced: true }] : [];
@@ -48,6 +49,23 @@ export function lacksItems(stored: Item[], before: Item[], edits: Edits): boolea
   const others = stored.filter((item) => !found.has(item));
   const known = others.length > 0 ? placesOf(before) : undefined;
   return others.some((item) => !known?.has(idOf(item)));
+}
+
+/** Whether the list that was read lacks some stored items or their order, as after a filter, a sort or the removal of duplicates. */
+export function isRearranged(stored: Item[], before: Item[], edits: Edits): boolean {
+  const [sources, known] = [sourcesOf(stored, before, edits), placesOf(before)];
+  let found = 0;
+  for (const [at, item] of before.entries()) {
+    const next = stored[found];
+    if (next === undefined) break;
+    if (isSameBytes(next.bytes, item.bytes) || (sources[at] === next && !isMoved(next, edits.parts?.get(at), known))) found++;
+  }
+  return found < stored.length;
+}
+
+/** Whether `parse` has put another item in the place of a stored one, which is elsewhere among the `known` items. */
+export function isMoved(source: Item, edits: Edits | undefined, known: Map<string, number[]>): boolean {
+  return edits !== undefined && !edits.parts && known.has(idOf(source));
 }
 
 /** The indices of equal items. */

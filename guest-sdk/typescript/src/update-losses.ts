@@ -1,13 +1,13 @@
 // Refuses an update that would lose stored data. The error names no values, because those can be secrets.
 //
-// There are three kinds of losses:
+// There are two kinds of losses:
 // - `parse` changes its own result again, so the value would drift with each update.
-// - The update cannot keep data that `parse` has ignored or replaced: in a changed item of a list, in a record that moves, or in a result
-//   that is written whole.
-// - The update would store a fallback of `parse` in place of stored data.
+// - The update cannot keep data that `parse` has ignored or replaced: in a changed item of a list, in a record that moves, in a result
+//   that is written whole, or where the data would change what readers get.
 
 import { EncodeError } from "./errors";
 import { type Path, textOfPath } from "./paths";
+import type { Unseen } from "./unseen";
 
 const MESSAGES = {
   drifting: (at: string) =>
@@ -16,20 +16,24 @@ const MESSAGES = {
     `cannot keep the stored data at ${at} in an update, because it cannot tell where that belongs in the result. ` +
     "Let `parse` return that data, keep the items of a list in an object by their ids, or give the update `replace: true` to drop it",
   replaced: (at: string) =>
-    `would lose the stored data at ${at} in an update, because \`parse\` replaces it, as with a fallback. ` +
-    "Give the cache `keepStored: true` to keep the stored data, or `keepStored: false` to store what `parse` has made of it",
+    `cannot keep the stored data at ${at} in an update, because \`parse\` replaces it, and it does not fit into the result. ` +
+    "Give the cache `keepStored: false` to store what `parse` has made of it, or give the update `replace: true`",
 };
 
-export type Losses = Partial<Record<keyof typeof MESSAGES, Path[]>>;
+export interface Losses {
+  drifting?: Path[];
+  lost?: Unseen[];
+}
 
 /** The keys of a value can be data, so there can be any number of paths. */
 const MAX_PATHS = 8;
 
-export function refuseLosses(cache: string, losses: Losses): void {
-  for (const kind of ["drifting", "lost", "replaced"] as const) {
-    const paths = losses[kind];
-    if (paths?.length) throw new EncodeError(`the cache ${JSON.stringify(cache)} ${MESSAGES[kind](textOfPaths(paths))}`);
-  }
+export function refuseLosses(cache: string, { drifting = [], lost = [] }: Losses): void {
+  const refuse = (kind: keyof typeof MESSAGES, paths: Path[]) => {
+    throw new EncodeError(`the cache ${JSON.stringify(cache)} ${MESSAGES[kind](textOfPaths(paths))}`);
+  };
+  if (drifting.length > 0) refuse("drifting", drifting);
+  if (lost.length > 0) refuse(lost.every(({ isReplaced }) => isReplaced) ? "replaced" : "lost", lost.map(({ path }) => path));
 }
 
 /** One path for each last name, so that one field in many records of a map does not hide the others. */

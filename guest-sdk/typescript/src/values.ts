@@ -27,12 +27,12 @@ interface Options<T> {
 export class Values<T> {
   readonly cache: string;
   readonly isAlwaysPlain: boolean;
-  readonly keepStored: boolean | undefined;
+  readonly keepStored: boolean;
   readonly #parse: ((value: unknown) => T) | undefined;
   readonly #takesAny: () => boolean;
 
   /** `takesAny` is false if the serializer is known to refuse the exact form. */
-  constructor(cache: string, { parse, plain = false, keepStored }: Options<T>, takesAny: () => boolean) {
+  constructor(cache: string, { parse, plain = false, keepStored = true }: Options<T>, takesAny: () => boolean) {
     this.cache = cache;
     this.#parse = parse;
     this.isAlwaysPlain = plain;

@@ -57,7 +57,5 @@ for (const { name, type, stored, change, result, typescript = result, repeat } o
     // A field that `parse` reads without effect looks like an unknown value of an enum. So it stays, unless the option drops it.
     await check(undefined, type === "WideList" ? { ...stored, n: 1 } : typescript);
     if (type === "WideList") await check(false, result);
-    // With its option, TypeScript also keeps what the other languages keep of an enum.
-    if (type === "Account") await check(true, result);
   });
 }

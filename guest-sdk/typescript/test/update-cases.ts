@@ -86,12 +86,12 @@ export const UPDATE_CASES: Record<string, Case> = {
     equal(await cache.get("key"), { tea: 1 });
   },
 
-  async "update that would store a fallback fails, and gives up its turn"(name) {
-    const parse = (read: unknown) => ({ plan: (read as { plan: string }).plan === "pro" ? "pro" : "free" });
-    await new Cache(name).set("key", { plan: "team" });
-    await rejects(new Cache(name, { parse }).update("key", (old) => old ?? KEEP), sdk.EncodeError, /`plan`.*keepStored/);
-    await new Cache(name, { parse, keepStored: true }).update("key", (old) => old ?? KEEP);
-    equal(await new Cache(name).get("key"), { plan: "team" });
+  async "update that cannot keep the data behind a fallback fails, and gives up its turn"(name) {
+    const parse = (read: unknown) => (read as string[]).filter((plan) => plan === "pro");
+    await new Cache(name).set("key", ["team"]);
+    await rejects(new Cache(name, { parse }).update("key", () => ["pro"]), sdk.EncodeError, /keepStored: false/);
+    await new Cache(name, { parse }).update("key", (old) => old ?? KEEP);
+    equal(await new Cache(name).get("key"), ["team"]);
   },
 
   async "update computes again after a write in between"(name) {

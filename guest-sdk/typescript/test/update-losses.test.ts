@@ -1,4 +1,4 @@
-// An update that would lose stored data fails, and `keepStored` keeps what `parse` has replaced.
+// An update keeps the stored data that `parse` has replaced, and fails if it would lose some.
 
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
@@ -13,6 +13,8 @@ const count = (old) => ({ ...old, n: old.n + 1 });
 const isKnown = (plan) => ["free", "pro"].includes(plan);
 const planOf = (plan) => (isKnown(plan) ? plan : "free");
 const account = ({ id, plan }) => ({ id, plan: planOf(plan) });
+const unique = (all) => [...new Set(all)];
+const byRank = (all) => [...all].sort((a, b) => a.id - b.id);
 const field = (parse) => (read) => ({ n: read.n, f: parse(read.f) });
 
 /** The stored value after an update. */
@@ -29,34 +31,54 @@ async function refusal(value: unknown, change, options: CacheOptions): Promise<s
   return error.message;
 }
 
-const FALLBACKS: Record<string, [unknown, (read) => unknown, unknown, string]> = {
-  "a text": ["team", planOf, "free", "f"],
-  "a number": [7, (n) => Math.min(n, 5), 5, "f"],
-  "an object": [{ tier: "team" }, (plan) => (isKnown(plan) ? plan : null), null, "f"],
-  "a nested field": [{ id: 1, plan: "team" }, account, { id: 1, plan: "free" }, "f.plan"],
-  "an item": [["pro", "team", "free"], (plans) => plans.map(planOf), ["pro", "free", "free"], "f[]"],
-  "a filtered item": [["pro", "team"], (plans) => plans.filter(isKnown), ["pro"], "f"],
-  "a field of an item": [[{ id: 1, plan: "team" }], (all) => all.map(account), [{ id: 1, plan: "free" }], "f[].plan"],
+const FALLBACKS: Record<string, [unknown, (read) => unknown, unknown]> = {
+  "a text": ["team", planOf, "free"],
+  "a text that is tidied": [" Ann@x.org", (text) => text.trim().toLowerCase(), "ann@x.org"],
+  "null": [null, (all) => all ?? [], []],
+  "a sorted list": [[2, 1, 2], (all) => [...all].sort(), [1, 2, 2]],
+  "a sorted list of records": [[{ id: 2 }, { id: 1 }], byRank, [{ id: 1 }, { id: 2 }]],
+  "a sorted list with a new item": [["c", "b"], (all) => [...new Set([...all, "a"])].sort(), ["a", "b", "c"]],
+  "a list without its duplicates": [["a", "b", "a"], unique, ["a", "b"]],
+  "a sorted list in an item": [[{ id: 1, all: [2, 1] }], ([{ id, all }]) => [{ id, all: [...all].sort() }], [{ id: 1, all: [1, 2] }]],
+  "a number": [7, (n) => Math.min(n, 5), 5],
+  "an object": [{ tier: "team" }, (plan) => (isKnown(plan) ? plan : null), null],
+  "a nested field": [{ id: 1, plan: "team" }, account, { id: 1, plan: "free" }],
+  "an item": [["pro", "team", "free"], (plans) => plans.map(planOf), ["pro", "free", "free"]],
+  "a filtered item": [["pro", "team"], (plans) => plans.filter(isKnown), ["pro"]],
+  "a field of an item": [[{ id: 1, plan: "team" }], (all) => all.map(account), [{ id: 1, plan: "free" }]],
   "a field under a key that is no name": [
     { "team@example.org": { id: 1, plan: "team" } },
     (all) => Object.fromEntries(Object.keys(all).map((key) => [key, account(all[key])])),
     { "team@example.org": { id: 1, plan: "free" } },
-    "f.*.plan",
   ],
-  "a field beside a date": [{ at: new Date(0), plan: "team" }, ({ at, plan }) => ({ at, plan: planOf(plan) }), { at: new Date(0), plan: "free" }, "f.plan"],
+  "a field beside a date": [{ at: new Date(0), plan: "team" }, ({ at, plan }) => ({ at, plan: planOf(plan) }), { at: new Date(0), plan: "free" }],
 };
 
-for (const [name, [f, parse, fallback, path]] of Object.entries(FALLBACKS)) {
-  test(`update refuses to store a fallback for ${name}`, async () => {
-    const message = await refusal({ n: 0, f, x: 1 }, count, { parse: field(parse) });
-    assert.ok(message.includes(`\`${path}\``) && message.includes("keepStored: true") && !message.includes("team"), message);
-  });
-
-  test(`keepStored chooses between the stored data and a fallback for ${name}`, async () => {
-    assert.deepEqual(await updated({ n: 0, f, x: 1 }, count, { parse: field(parse), keepStored: true }), { n: 1, f, x: 1 });
-    assert.deepEqual(await updated({ n: 0, f, x: 1 }, count, { parse: field(parse), keepStored: false }), { n: 1, f: fallback, x: 1 });
+for (const [name, [f, parse, fallback]] of Object.entries(FALLBACKS)) {
+  test(`update keeps the stored data of ${name}, unless keepStored is false`, async () => {
+    for (const keepStored of [undefined, true, false]) {
+      const expected = { n: 1, f: keepStored === false ? fallback : f, x: 1 };
+      assert.deepEqual(await updated({ n: 0, f, x: 1 }, count, { parse: field(parse), keepStored }), expected);
+    }
   });
 }
+
+test("update follows one whose result `parse` tidies", async () => {
+  const cache = new Cache(raw.name, { parse: field((text) => text.trim().toLowerCase()) });
+  await cache.update("key", () => ({ n: 0, f: "Ann@x.org" }));
+  assert.deepEqual([await cache.update("key", count), await raw.get("key")], [{ n: 1, f: "ann@x.org" }, { n: 1, f: "Ann@x.org" }]);
+});
+
+test("update stores the defaults in a list that `parse` sorts, and keeps its order", async () => {
+  const parse = (all) => byRank(all).map(({ id, role = "guest" }) => ({ id, role }));
+  assert.deepEqual(await updated([{ id: 2, x: 2 }, { id: 1 }], (old) => old, { parse }), [{ id: 2, x: 2, role: "guest" }, { id: 1, role: "guest" }]);
+});
+
+test("update refuses to drop the duplicates of a list in a changed item, unless keepStored is false", async () => {
+  const [old, parse, change] = [[{ n: 0, f: ["a", "a"] }], (all) => all.map(field(unique)), (all) => all.map(count)];
+  assert.match(await refusal(old, change, { parse }), /`\[\]\.f`.*keepStored: false/);
+  assert.deepEqual(await updated(old, change, { parse, keepStored: false }), [{ n: 1, f: ["a"] }]);
+});
 
 const LEFT_OUT: Record<string, [(read) => unknown, object]> = {
   "becomes undefined": [({ plan }) => ({ plan: isKnown(plan) ? plan : undefined }), {}],
@@ -95,15 +117,15 @@ for (const [name, [f, parse, change = count]] of Object.entries(HARMLESS)) {
 
 test("update refuses a `parse` that changes its own result again", async () => {
   const parse = field((cents) => cents / 100);
-  for (const keepStored of [undefined, false]) assert.match(await refusal({ n: 0, f: 500 }, count, { parse, keepStored }), /changes its own result again, at `f`/);
+  assert.match(await refusal({ n: 0, f: 500 }, count, { parse, keepStored: false }), /changes its own result again, at `f`/);
   assert.match(await refusal({ n: 0, f: 0 }, () => ({ n: 0, f: 5 }), { parse }), /own result again, at `f`/);
-  assert.deepEqual(await updated({ n: 0, f: 500 }, count, { parse, keepStored: true }), { n: 1, f: 500 });
+  assert.deepEqual(await updated({ n: 0, f: 500 }, count, { parse }), { n: 1, f: 500 });
 });
 
 test("update refuses a `parse` that changes its own result only once more", async () => {
   const whole = (cents) => (Number.isInteger(cents) ? cents / 100 : assert.fail("no integer"));
   for (const parse of [whole, (cents) => Math.round(cents / 100)]) {
-    assert.match(await refusal({ n: 0, f: 500 }, count, { parse: field(parse) }), /own result again, at `f`/);
+    assert.match(await refusal({ n: 0, f: 500 }, count, { parse: field(parse), keepStored: false }), /own result again, at `f`/);
   }
 });
 
@@ -111,15 +133,15 @@ test("update does not take a derived field or the time for drift", async () => {
   assert.equal((await updated({ n: 1 }, count, { parse: ({ n }) => ({ n, twice: 2 * n, at: performance.now() }) })).n, 2);
 });
 
-test("keepStored refuses only the data that would be read differently", async () => {
+test("update refuses only the data that would be read differently", async () => {
   const parse = ({ points, bonus = 0, plan }) => ({ points: points + bonus, plan: planOf(plan) });
-  const message = await refusal({ points: 10, bonus: 2, plan: "team" }, (old) => old, { parse, keepStored: true });
-  assert.match(message, /cannot keep the stored data at `points` /);
+  const message = await refusal({ points: 10, bonus: 2, plan: "team" }, (old) => old, { parse });
+  assert.match(message, /cannot keep the stored data at `points` .*keepStored: false/);
 });
 
-test("keepStored keeps a field of an item that moves", async () => {
+test("update keeps a replaced field of an item that moves", async () => {
   const [a, b] = [{ id: 1, plan: "team" }, { id: 2, plan: "pro" }];
-  assert.deepEqual(await updated([a, b], (all) => all.reverse(), { parse: (all) => all.map(account), keepStored: true }), [b, a]);
+  assert.deepEqual(await updated([a, b], (all) => all.reverse(), { parse: (all) => all.map(account) }), [b, a]);
 });
 
 const [one, two] = [{ id: 1, plan: "pro", x: 1 }, { id: 2, plan: "pro", x: 2 }];
@@ -179,6 +201,6 @@ test("update fails if it cannot tell which fields count", async () => {
 
 test("error of an update is short, however many fields it is about", async () => {
   const value = Object.fromEntries(Object.keys(named("plan", 99)).map((key) => [key, "team"]));
-  const message = await refusal(value, (old) => old, { parse: each(planOf) });
+  const message = await refusal([value], ([old]) => [{ ...old, n: "pro" }], { parse: (all) => all.map(each(planOf)) });
   assert.ok(message.includes("and more") && message.length < 500, message);
 });

@@ -129,6 +129,17 @@ test("update accepts a class that `parse` stamps anew each time", async () => {
   assert.equal((decodeItem(await updated(encodeItem({ n: 1 }), (old) => (old.n++, old), { parse })) as Paid).n, 2);
 });
 
+test("update keeps a bigint that takes the place of an integer in a field", async () => {
+  const cache = new Cache("values");
+  for (const parse of [undefined, ({ b }) => ({ b })]) {
+    await cache.set("key", { b: 5, x: 1 });
+    for (const b of [6n, 7n]) {
+      await new Cache("values", { parse }).update("key", (old) => ({ ...old, b: BigInt(old.b) + 1n }));
+      assert.deepEqual(await cache.get("key"), { b, x: 1 });
+    }
+  }
+});
+
 test("update with a bigint leaves a counter, if the cache reads it as one or is plain", async () => {
   await assert.rejects(new Cache("values").update("key", () => 1n), /`value` is a bigint.*`parse`.*plain: true/);
   for (const options of [{ parse: BigInt }, { plain: true }]) {

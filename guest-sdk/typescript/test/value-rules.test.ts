@@ -230,7 +230,7 @@ test("update keeps the fields that parse ignores", async () => {
 
 // - The fields stay if the result is another variant of a union that has the same fields. `replace: true` drops them.
 // - A field that `parse` reads without effect stays too, as if a member of a union reads it and then rejects the value.
-// - The update fails if `parse` changes the items of a list, and no unchanged part such as an `id` tells the items apart. A string that
+// - A change of a list fails if `parse` changes its items, and no unchanged part such as an `id` tells the items apart. A string that
 //   only changes its case counts as unchanged.
 test("update keeps a field that parse may have ignored, or fails", async () => {
   const atTimes = (data: any) => ({ name: data.name ?? data.city });
@@ -242,21 +242,21 @@ test("update keeps a field that parse may have ignored, or fails", async () => {
   assert.deepEqual((await updated(ann, atTimes, toBo)).city, "Oslo");
   assert.deepEqual(await updated(ann, loop, toBo), { name: "Bo", city: "Oslo" });
   assert.deepEqual(await updated(ann, union, toBo), { name: "Bo", city: "Oslo" });
-  await assert.rejects(updated([ann, { name: "Bo", city: "Rome" }], initials, (team) => team), { name: "EncodeError" });
+  const both = [ann, { name: "Bo", city: "Rome" }];
+  assert.deepEqual(await updated(both, initials, (team) => team), both);
+  await assert.rejects(updated(both, initials, (team) => team.slice(1)), { name: "EncodeError" });
 });
 
-// The option also covers the items that `parse` filters from an unchanged list.
+// That also covers the items that `parse` filters from an unchanged list.
 // Stored data stays only if `parse` gives the same result with it. Defaults and new names are stored either way.
-// With the option, setting `plan` to "free" is no change to this reader, so "team" stays.
-test("keepStored keeps the data that parse replaces with a fallback", async () => {
+// Setting `plan` to "free" is no change to this reader, so "team" stays.
+test("update keeps the data that parse replaces with a fallback", async () => {
   const parseAccount = (data: any) => ({ plan: data.plan === "pro" ? "pro" : "free", visits: data.visits });
   const visit = (account: any) => ({ ...account, visits: account.visits + 1 });
 
   await cache.set("account", { plan: "team", visits: 0 });
-  await new Cache("examples", { parse: parseAccount, keepStored: true }).update("account", visit);
+  await new Cache("examples", { parse: parseAccount }).update("account", visit);
   assert.deepEqual(await cache.get("account"), { plan: "team", visits: 1 });
-
-  await assert.rejects(new Cache("examples", { parse: parseAccount }).update("account", visit), /`plan`.*keepStored/);
 
   await new Cache("examples", { parse: parseAccount, keepStored: false }).update("account", visit);
   assert.deepEqual(await cache.get("account"), { plan: "free", visits: 2 });
@@ -298,5 +298,5 @@ test("unchanged field keeps its stored form", async () => {
   assert.deepEqual(await json.get("show"), { sold: 1 });
 
   const split = (data: any) => ({ ...data, seats: String(data.seats).split(",") });
-  await assert.rejects(updated({ seats: "A,B" }, split, (show) => ({ ...show, sold: 1 })), /`seats`.*keepStored/);
+  assert.deepEqual(await updated({ seats: "A,B" }, split, (show) => ({ ...show, sold: 1 })), { seats: "A,B", sold: 1 });
 });

@@ -1,4 +1,4 @@
-// The option `keepStored`: stored data stays in the place of what `parse` has made of it, wherever the reader sees the same either way.
+// Stored data stays in the place of what `parse` has made of it, wherever the reader sees the same either way.
 
 import type { Merged } from "../merge";
 import { type Path, idOfPath, idsAround } from "../paths";
