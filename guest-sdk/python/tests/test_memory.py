@@ -115,8 +115,9 @@ def test_batch_can_be_a_dictionary():
 def test_computed_value_never_changes_its_class():
     for _ in range(2):
         assert cache.get_or_compute("a", lambda: [Premium("a", 3)], type=list[Basic | Premium]) == [Premium("a", 3)]
-    with pytest.raises(InvalidError, match="Premium"):
-        cache.get_or_compute("b", lambda: Premium("b", 3), type=Basic)
+    with pytest.warns(RuntimeWarning, match="not stored.*Premium"):
+        assert cache.get_or_compute("b", lambda: Premium("b", 3), type=Basic) == Premium("b", 3)
+    assert not cache.exists("b")
 
 
 def test_update_that_always_conflicts_ends():

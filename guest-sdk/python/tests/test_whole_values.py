@@ -100,6 +100,52 @@ def test_plain_form_that_would_give_a_field_another_member_is_refused(kind, opti
     assert not own.exists("a")
 
 
+Returned = make_dataclass("Returned", [("why", str, "")], bases=(Paid,))
+Sale = make_dataclass("Sale", [("state", Paid)])
+
+
+@pytest.mark.parametrize("options", [{}, {"serializer": "json"}])
+@pytest.mark.parametrize("kind", [Sale, Order, create_model("Model", state=(Paid, ...)), NamedTuple("Line", [("state", Paid)])])
+def test_subclass_that_a_field_does_not_declare_is_refused(kind, options):
+    own, value = Cache("own", **options), kind(state=Returned(7, "late"))
+    for write in (own.set, own.set_if_absent, lambda key, value: own.set_many({key: [value]})):
+        with pytest.raises(EncodeError, match="the Returned at `(.*state|[][]+)` would come back as Paid.*field's type.*`plain=True`"):
+            write("a", value)
+    assert not own.exists("a")
+    Cache("own", plain=True, **options).set("a", value)
+    assert own.get("a", type=kind) == kind(state=Paid(7))
+
+
+def test_subclass_comes_back_if_a_form_keeps_it():
+    Kitten = create_model("Kitten", __base__=Cat)
+    for declared, part in [(Paid | Returned, Returned(7)), (Cat, Kitten())]:
+        kind = make_dataclass("Holder", [("part", declared)])
+        cache.set("a", kind(part))
+        assert cache.get("a", type=kind) == kind(part)
+    cache.set("a", [Sale(Paid(7)), Returned(7)])
+    assert cache.get("a") == [{"state": {"order": 7}}, {"order": 7, "why": ""}]
+
+
+@pytest.mark.parametrize(("value", "wanted"), [(Returned(7), Paid), (Sale(Returned(7)), Sale), ([Returned(7)], list[Paid])])
+def test_computed_subclass_that_the_type_does_not_name_is_returned_and_not_stored(value, wanted):
+    with pytest.warns(RuntimeWarning, match="is not stored: .* does not name the class Returned"):
+        assert cache.get_or_compute("a", lambda: value, type=wanted) == value
+    assert not cache.exists("a")
+
+
+@pytest.mark.filterwarnings("ignore:.*is stored with its classes")
+@pytest.mark.parametrize("replace", [False, True])
+@pytest.mark.parametrize(("old", "new", "plain"), [(Paid(1), Refunded(7), dict), (Size.SMALL, Side.SOUTH, type(Size.SMALL.value))])
+def test_advice_for_an_entry_that_fits_two_classes_works(old, new, plain, replace):
+    wanted = type(old) | type(new)
+    cache.set("a", old)
+    with pytest.raises(DecodeError, match=f"name only its class in `type=`.*add `{plain.__name__}` to the union"):
+        cache.update("a", never, type=wanted, replace=replace)
+    assert cache.get("a", type=type(old)) == old
+    cache.update("a", lambda data: new if type(data) is plain else never(), type=wanted | plain, replace=replace)
+    assert cache.get("a", type=wanted) == new
+
+
 @pytest.mark.parametrize("value", [ip_interface("192.0.2.1/24"), ip_interface("::1/64"), ip_address("fe80::1%a"), re.compile("a", re.IGNORECASE)])
 def test_set_keeps_what_the_plain_form_lacks(value):
     cache.set("a", [value])

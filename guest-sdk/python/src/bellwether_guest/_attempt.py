@@ -14,6 +14,7 @@ from typing import Any
 from . import _secrets
 from ._classes import UnnamedClass
 from ._errors import DecodeError, EncodeError, Error, InvalidError
+from ._fallbacks import Fallbacks
 from ._foreign import TYPESCRIPT
 from ._given import encode_set
 from ._losses import DERIVED, Derived, Loss, Losses, described, losses_of
@@ -38,6 +39,7 @@ class Attempt:
             old = _fresh(default) if stored is None else decode(stored, wanted)
         self._derived = self._derived_in(old)
         self._unknown = None if replace else UnknownFields(old, reading)
+        self._fallbacks = None if replace else Fallbacks(old, reading)
         self._form = None
         if stored is not None and not replace and not (plain and stored.startswith((EXACT, TYPESCRIPT))):
             self._form = StoredForm(stored, old, wanted, reading)
@@ -58,6 +60,9 @@ class Attempt:
         if paths := self._lost_in(data):
             remedy = "Declare it in `type=`, change the items of a list in place, or drop it with `replace=True`"
             raise EncodeError(f"`update` would lose the stored data at {quoted(paths)}, which has no certain place in the result. {remedy}")
+        if self._fallbacks is not None and (paths := self._fallbacks.stored_in(data, self._wanted, self._value)):
+            remedy = "Let the class accept that data, change a record in place instead of copying it, or store the fallback with `replace=True`"
+            raise EncodeError(f"`update` would lose the stored data at {quoted(paths)}, which its class replaces or filters. {remedy}")
         return data
 
     def differs_from_set(self) -> bool:

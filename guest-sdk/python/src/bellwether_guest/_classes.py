@@ -35,6 +35,10 @@ CACHED_TYPES = 1024
 class UnnamedClass(LookupError):
     """An object's class is not among those that the requested type names."""
 
+    def __init__(self, name: str) -> None:
+        super().__init__(f"a {name} cannot be read back without its type: name it in the annotation of the function's result, or give `type=`")
+        self.name = name
+
 
 class _Recipe(NamedTuple):
     split: Callable[[Any], Iterable[Any]]
@@ -313,4 +317,4 @@ def _loaded_class(name: str) -> Any:
             found = getattr(found, "__dict__", {}).get(part)
         if _is_found_by_name(found):
             return found
-    raise UnnamedClass(f"a {path[-1]} cannot be read back without its type: name it in the annotation of the function's result, or give `type=`")
+    raise UnnamedClass(path[-1])

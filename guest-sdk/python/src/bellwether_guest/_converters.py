@@ -168,12 +168,17 @@ def _field_source(record: type, name: str, wanted: Any, source: Source) -> Sourc
 
 
 def _enum(kind: type[enum.Enum]) -> _Function:
+    has_fallback = any("_missing_" in vars(base) for base in kind.__mro__ if base.__module__ != "enum")
+
     def convert_enum(value: Any) -> Any:
         try:
-            return kind(value)
+            member = kind(value)
         except ValueError:
             # Its own text has the value.
             raise ValueError(f"expected a value of {kind.__name__}, found another {type(value).__name__}") from None
+        if has_fallback and (reading := _reading.current.get()) is not None:
+            reading.note_member(member, value)
+        return member
 
     return convert_enum
 
@@ -218,6 +223,7 @@ def _list(kind: type, wanted: Any, source: Source) -> _Function:
 
 def _set(kind: Any, wanted: Any, source: Source) -> _Function:
     function, ready = _converter(wanted, source)
+    function = _reading.as_key(function)
     may_stay_frozen = Source.EXACT in source and kind is abc.Set
 
     def convert_set(value: Any) -> Any:
@@ -249,6 +255,7 @@ def _tuple(kind: Any, arguments: tuple[Any, ...], source: Source) -> _Function:
 def _map(arguments: tuple[Any, ...], source: Source) -> _Function:
     keys, values = arguments or (Any, Any)
     (key_function, ready_keys), (function, ready) = _converter(keys, source), _converter(values, source)
+    key_function = _reading.as_key(key_function)
     return lambda value: {
         key if type(key) in ready_keys else _convert_key(key, key_function, source): item if type(item) in ready else function(item)
         for key, item in _expect(value, dict, abc.Mapping).items()
@@ -351,7 +358,7 @@ def _rival_check(members: tuple[Any, ...], functions: list[_Function]) -> abc.Ca
             finally:
                 _model_tags.guesses.reset(token)
             if not is_same(other, result) and misfit_of(entry, other) <= misfit_of(entry, result):
-                remedy = "name only one of them in `type=`, or give each class a field with its own `Literal`"
+                remedy = f"name only its class in `type=`, or add `{type(entry).__name__}` to the union to get its plain data"
                 raise Ambiguous(f"it has no class, and fits both {label(members[chosen])} and {label(members[at])}: {remedy}")
 
     return check
@@ -475,10 +482,14 @@ def _dataclass_builder(record: Any, is_exact: bool) -> _Function:
         return lambda values: record(**values)
 
     def build(values: dict[str, Any]) -> Any:
-        instance = record(**({name: item for name, item in values.items() if name not in without_init} if without_init else values))
+        given = {name: item for name, item in values.items() if name not in without_init} if without_init else values
+        instance = record(**given)
+        restores = may_restore and values.keys() <= names
+        if restores:
+            _reading.note_checked(instance, given)
         # The stored fields have passed `__post_init__` before. It may check them again, but not change them again.
         # An entry with an `InitVar` has another writer, and `__post_init__` has yet to move that value into the fields.
-        for name in names if may_restore and values.keys() <= names else without_init:
+        for name in names if restores else without_init:
             if name in values:
                 # The class can be frozen.
                 object.__setattr__(instance, name, values[name])

@@ -129,6 +129,8 @@ def dataclass(kind: Any) -> _Function:
         # An entry with an `InitVar` has another writer.
         elif any(getattr(_models.fields_of(kind).get(name), "init_var", True) for name in values):
             return instance
+        else:
+            _reading.note_checked(instance, values)
         for name, value in values.items():
             # The class can be frozen.
             object.__setattr__(instance, name, value)
@@ -146,6 +148,7 @@ def _restored_model(kind: Any, values: dict[str, Any], extra: dict[str, Any]) ->
         if kind.__private_attributes__:
             object.__setattr__(instance, "__pydantic_private__", None)
         instance.model_post_init(None)
+    _reading.note_checked(instance, values)
     vars(instance).update(values)
     object.__setattr__(instance, "__pydantic_fields_set__", {*values, *extra})
     return instance

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import copy
-from collections import deque
-from collections.abc import Iterator, Mapping
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
@@ -18,6 +18,11 @@ class Reading:
     def __init__(self) -> None:
         # By the ids of the objects. The first has the keys that a record has ignored, if there are any.
         self.ignored: dict[int, list[object]] = {}
+        # What classes have made of stored fields: the record, the field's name, its stored value, and that of the class.
+        self.checked: list[tuple[Any, str, Any, Any]] = []
+        # Within keys and sets: the members of enums that have a `_missing_`, each with the text of its stored value.
+        self.members = Counter[tuple[Any, str]]()
+        self.open_keys = 0
         self._parts: dict[int, Any] = {}
         self._records: dict[int, type] = {}
         # It keeps the objects alive, so that no others get their ids.
@@ -39,6 +44,10 @@ class Reading:
                 self._noted.append(value)
                 pending += value.values() if isinstance(value, dict) else value
 
+    def note_member(self, member: object, stored: object) -> None:
+        if self.open_keys:
+            self.members[member, repr(stored)] += 1
+
     def note_record(self, value: object, record: type, fields: dict[str, Any], entry: Mapping[Any, Any]) -> None:
         self._parts[id(value)], self._records[id(value)] = fields.copy(), record
         if len(fields) < len(entry):
@@ -57,3 +66,27 @@ def noting() -> Iterator[Reading]:
         yield reading
     finally:
         current.reset(token)
+
+
+def note_checked(record: object, fields: dict[str, Any]) -> None:
+    """Call it after a class has checked these stored fields, and before they are restored."""
+    if (reading := current.get()) is not None:
+        for name, value in fields.items():
+            stored = value if reading.record_of(value) else reading.as_read(value)
+            if (made := getattr(record, name, value)) is not stored:
+                reading.checked.append((record, name, stored, made))
+
+
+def as_key(convert: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """For the converter of the keys of a dictionary, or of the members of a set."""
+
+    def convert_key(value: Any) -> Any:
+        if (reading := current.get()) is None:
+            return convert(value)
+        reading.open_keys += 1
+        try:
+            return convert(value)
+        finally:
+            reading.open_keys -= 1
+
+    return convert_key

@@ -45,6 +45,18 @@ def declares_rivals(kind: type) -> bool:
     return False
 
 
+@functools.lru_cache(CACHED_TYPES)
+def declaring_bases(classes: frozenset[type]) -> frozenset[type]:
+    """Those of the classes of a value whose fields declare, at any depth, a base of one of them. Such a field reads a subclass as its base."""
+    bases = {base for kind in classes for base in kind.__mro__[1:] if is_own_class(base)}
+    found = set()
+    for kind in filter(is_own_class, classes if bases else ()):
+        with suppress(InvalidError):
+            if not bases.isdisjoint(named_classes(kind).values()):
+                found.add(kind)
+    return frozenset(found)
+
+
 def writer_knows(record: Any, name: str, declared: Any) -> bool:
     """Whether each object of the class has this type for the field. The arguments of a generic class can be the reader's own."""
     if is_model(record) and (generic := record.__pydantic_generic_metadata__["origin"]):

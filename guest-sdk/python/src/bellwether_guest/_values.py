@@ -202,7 +202,7 @@ def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool
 def encode_computed(value: object, wanted: Any, classes: set[type] | None = None) -> tuple[bytes, Any]:
     """The bytes to store, and what each hit will return. That is the same as `value`, after the conversions that the type asks for.
 
-    `classes` is that of `encode`. Raises `EncodeError` or `DecodeError` if there are no such bytes, and `InvalidError` if only the type is missing.
+    `classes` is that of `encode`. Raises `EncodeError` or `DecodeError` if there are no such bytes, and `InvalidError` if only a type is missing.
     """
     convert_once = functools.cache(lambda: converted(value, wanted))
 
@@ -231,10 +231,15 @@ def encode_computed(value: object, wanted: Any, classes: set[type] | None = None
     try:
         read = decode(exact, wanted)
     except DecodeError as error:
+        if not isinstance(cause := error.__cause__, UnnamedClass):
+            raise
+        if wanted is not Any:
+            remedy = "add it to the annotation of its field or of the function's result, or give `type=` that class too"
+            raise DecodeError(f"the type {label(wanted)} does not name the class {cause.name}: {remedy}") from cause
         # A model or a named tuple often comes from a library, whose caller names no type. It is returned with a warning instead.
-        is_own = any(not issubclass(kind, (tuple, int, str)) and is_own_class(kind) for kind in classes.difference(named_classes(wanted).values()))
-        if isinstance(error.__cause__, UnnamedClass) and plain is not None and not models and is_own:
-            raise InvalidError(f"the computed value cannot be stored: {error.__cause__}") from None
+        is_own = any(not issubclass(kind, (tuple, int, str)) and is_own_class(kind) for kind in classes)
+        if plain is not None and not models and is_own:
+            raise InvalidError(f"the computed value cannot be stored: {cause}") from None
         raise
     if not is_same(read, expected):
         raise EncodeError(f"a value of type {type(value).__name__} would come back changed: convert it to a dictionary or a dataclass")
