@@ -26,7 +26,7 @@
 //! | 6 | 16 | serializer, compressor, created, as above |
 //! | 22 | 8 | logical expiry, in milliseconds since 1970 by the store's clock; 0: none |
 //! | 30 | 8 | claim: random; 0: nobody computes the value. An update of the stale value replaces the last 4 bytes by `void`, and a touch by `kept`. |
-//! | 38 | 4 | how long it took to compute the value, in milliseconds; 0: unknown |
+//! | 38 | 4 | how long it took to compute the value, in milliseconds; 0: unknown; [`DEFAULT_EXPIRY`]: unknown too |
 //! | 42 | 4 | length of the payload |
 //! | 46 | 4 | CRC-32 (ISO-HDLC) of bytes 0 to 21, bytes 38 to 45 and the payload |
 //! | 50 | | payload |
@@ -111,6 +111,10 @@ const WITH_DIGESTS: u8 = 4;
 
 /// The version with an encrypted payload, and with tags and digests if there are any.
 const ENCRYPTED: u8 = 5;
+
+/// Stands for the time of a computation whose value has the default expiry, which an update removes. Such a value is never due, and
+/// only the time of a value that becomes due is ever used.
+pub const DEFAULT_EXPIRY: u32 = u32::MAX;
 
 /// The size of the header in version 1.
 pub const HEADER: usize = 38;

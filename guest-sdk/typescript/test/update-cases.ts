@@ -165,6 +165,14 @@ export const UPDATE_CASES: Record<string, Case> = {
     equal([await cache.touch("a"), await cache.touch("none"), await minutesLeft(cache, "a"), await cache.ttl("b")], [true, false, 24 * 60, Infinity]);
   },
 
+  async "changed value loses the default expiry, and keeps a chosen one"(name) {
+    const cache = new Cache(name);
+    for (const key of ["counter", "record", "touched"]) await cache.getOrCompute(key, () => 1);
+    await cache.touch("touched", { expire: MINUTE });
+    equal([await cache.increment("counter"), await cache.update("record", (old) => Number(old) + 1), await cache.increment("touched")], [2, 2, 2]);
+    equal([await cache.ttl("counter"), await cache.ttl("record"), await minutesLeft(cache, "touched")], [Infinity, Infinity, 1]);
+  },
+
   async "counter and marker have no stale period"(name, pass) {
     const cache = new Cache(name, { herd: { herdTimeout: MINUTE, extendTimeout: MINUTE } });
     await cache.set("begun", 5, { expire: 10 });

@@ -38,6 +38,15 @@ pub(super) struct EntryLifetime {
     pub(super) due: Option<Millis>,
     /// How long the store keeps it; `None`: until it is deleted.
     pub(super) kept: Option<Millis>,
+    /// Whether it is a computed value for which nobody has chosen an expiry.
+    pub(super) is_default: bool,
+}
+
+impl EntryLifetime {
+    /// The lifetime without a stale period.
+    pub(super) const fn exact(kept: Option<Millis>) -> Self {
+        Self { due: None, kept, is_default: false }
+    }
 }
 
 /// Whether an entry can be served.
@@ -114,13 +123,17 @@ impl FreshnessRules {
         self.cache_failures
     }
 
+    pub(super) fn without_herd(self) -> Self {
+        Self { herd: None, ..self }
+    }
+
     /// The lifetime of an entry with this expiry, which jitter makes a little shorter.
     pub(super) fn lifetime(&self, expire: Option<Millis>, random: u64) -> Result<EntryLifetime, Invalid> {
-        let Some(expire) = expire else { return Ok(EntryLifetime { due: None, kept: None }) };
+        let Some(expire) = expire else { return Ok(EntryLifetime::exact(None)) };
         let expire = apply_jitter(expire, self.jitter, random);
-        let Some(herd) = self.herd else { return Ok(EntryLifetime { due: None, kept: Some(expire) }) };
+        let Some(herd) = self.herd else { return Ok(EntryLifetime::exact(Some(expire))) };
         let kept = expire.duration() + herd.stale_time.duration();
-        Ok(EntryLifetime { due: Some(expire), kept: Some(Millis::new("expire with the herd-timeout", kept)?) })
+        Ok(EntryLifetime { due: Some(expire), kept: Some(Millis::new("expire with the herd-timeout", kept)?), is_default: false })
     }
 
     /// How many milliseconds before its expiry a value is due that took `took` milliseconds to compute: `Δ · β · -ln(rand())` of
@@ -291,11 +304,11 @@ mod tests {
             let stale_if_error = Some(stale).filter(|_| stale_on_error);
             let rules = FreshnessRules::new(Some(Herd { herd_timeout, extend_timeout }), 0, 0, stale_if_error, None).unwrap();
             let span = Millis::new("expire", expire).unwrap();
-            let EntryLifetime { due, kept } = rules.lifetime(Some(span), random).unwrap();
+            let EntryLifetime { due, kept, .. } = rules.lifetime(Some(span), random).unwrap();
             prop_assert_eq!(due, Some(span));
             prop_assert_eq!(kept.unwrap().duration(), expire + herd_timeout.max(stale_if_error.unwrap_or_default()));
-            prop_assert_eq!(rules.lifetime(None, random).unwrap(), EntryLifetime { due: None, kept: None });
-            prop_assert_eq!(FreshnessRules::default().lifetime(Some(span), random).unwrap(), EntryLifetime { due: None, kept: Some(span) });
+            prop_assert_eq!(rules.lifetime(None, random).unwrap(), EntryLifetime::exact(None));
+            prop_assert_eq!(FreshnessRules::default().lifetime(Some(span), random).unwrap(), EntryLifetime::exact(Some(span)));
         }
 
         #[test]

@@ -50,6 +50,8 @@ pub(super) struct Expiry {
     default: Option<Millis>,
     /// Whether the settings have an `expire`, even one that says "never".
     is_chosen: bool,
+    /// Whether `default` is [`COMPUTED_EXPIRY`].
+    is_computed_default: bool,
     pinned: bool,
     max: Option<Millis>,
     pub(super) rules: FreshnessRules,
@@ -89,7 +91,7 @@ impl<'a> Policy<'a> {
         let max = max.map(|time| Millis::new("max-expire", time)).transpose()?;
         let pinned = self.pins(Pinned::Expire);
         let is_chosen = self.get(|it| it.expire).is_some() || own.expire.is_some() && !pinned;
-        let lifetimes = Expiry { default, is_chosen, pinned, max, rules };
+        let lifetimes = Expiry { default, is_chosen, is_computed_default: false, pinned, max, rules };
         lifetimes.longest(None)?;
         let max_wait = self.complete(own, |it| it.max_wait).flatten();
         max_wait.map(|time| Millis::new("max-wait", time)).transpose()?;
@@ -266,12 +268,12 @@ impl<'a> Policy<'a> {
 impl Expiry {
     /// The lifetime of an entry that is set with this expiry.
     pub(super) fn lifetime(self, own: Option<Duration>) -> Result<EntryLifetime, Error> {
-        Ok(self.rules.lifetime(self.expire(own)?, random())?)
+        Ok(EntryLifetime { is_default: self.is_computed_default, ..self.rules.lifetime(self.expire(own)?, random())? })
     }
 
     /// The same without jitter and without a stale period. Counters and markers have to end on time, and nobody computes them again.
     pub(super) fn exact_lifetime(self, own: Option<Duration>) -> Result<EntryLifetime, Error> {
-        Ok(EntryLifetime { due: None, kept: self.expire(own)? })
+        Ok(EntryLifetime::exact(self.expire(own)?))
     }
 
     /// The lifetime with the stale period, and without jitter.
@@ -279,9 +281,12 @@ impl Expiry {
         Ok(self.rules.lifetime(self.expire(own)?, 0)?)
     }
 
-    /// The rules for a computed value with this expiry.
+    /// The rules for a computed value with this expiry. The default has no stale period, because an update removes it again.
     pub(super) fn for_computed(self, own: Option<Duration>) -> Self {
-        if self.is_chosen || own.is_some() { self } else { Self { default: Some(COMPUTED_EXPIRY), ..self } }
+        if self.is_chosen || own.is_some() {
+            return self;
+        }
+        Self { default: Some(COMPUTED_EXPIRY), is_computed_default: true, rules: self.rules.without_herd(), ..self }
     }
 
     /// A time of an entry, shortened to `max_expire`.

@@ -392,7 +392,7 @@ pub enum TouchOutcome {
     Absent,
     /// The entry has these tags, and not those of the request.
     Tagged(Vec<Tag>),
-    /// The entry has to be written again, by [`EntryStore::swap`].
+    /// The entry has to be written again, by [`EntryStore::swap`]. So has one whose envelope says that it has the default expiry.
     Declined,
 }
 

@@ -201,6 +201,14 @@ def computed_value_expires_unless_the_cache_says_never(_):
 
 
 @case
+def changed_value_loses_the_default_expiry_and_keeps_a_chosen_one(_):
+    cache.get_or_compute_many(["counter", "record", "touched"], lambda _: [1, 1, 1])
+    assert cache.touch("touched", expire=3600) and cache.update("record", lambda count: count + 1) == 2
+    assert (cache.increment("counter"), cache.increment("touched")) == (2, 2)
+    assert (cache.ttl("counter"), cache.ttl("record"), math.ceil(cache.ttl("touched") / 3600)) == (math.inf, math.inf, 1)
+
+
+@case
 def counter_and_marker_have_no_stale_period(world):
     stale.set("begun", 5, expire=0.05)
     assert stale.increment("counter", expire=60) == 1 and stale.touch("counter", expire=0.05)

@@ -204,7 +204,7 @@ class Cache implements wit.Cache {
     if (entry.claim !== undefined) entry.claim.isVoided = true;
     entry.writes = (entry.writes ?? 0) + 1;
     const staleUntil = old?.staleUntil ?? expires + (origin.hasStalePeriod ? Number(this.#herd?.herdTimeout ?? 0) : 0);
-    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil, isComputed: origin.isComputed };
+    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil, isComputed: origin.isComputed, hasDefaultExpiry: origin.hasDefaultExpiry ?? false };
   }
 
   #claim(entry: Entry, tags: string[]): Entry["claim"] {
@@ -222,7 +222,8 @@ class Cache implements wit.Cache {
         checkAvailable();
         if (!isValid() || claim.isVoided === true || tags.some((tag) => claim.invalidated.has(tag))) return "outdated";
         const options = { expire: expire ?? this.#computedExpire, tags: [...claim.tags, ...tags] };
-        this.#write(entry, cbor, options, { hasStalePeriod: true, isComputed: true });
+        const hasDefaultExpiry = options.expire !== expire;
+        this.#write(entry, cbor, options, { hasStalePeriod: !hasDefaultExpiry, isComputed: true, hasDefaultExpiry });
         return "stored";
       },
       // As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error.

@@ -12,6 +12,7 @@ const MAX_CONFLICTS = 100;
 export interface Origin {
   readonly hasStalePeriod: boolean;
   readonly isComputed: boolean;
+  readonly hasDefaultExpiry?: boolean;
 }
 
 /** What a revision needs of its cache. */
@@ -67,8 +68,9 @@ function perform(access: Access, old: Entry["value"], change: wit.Change, { expi
   // An update gives no entry a stale period. Only an entry that has one stays a value that lookups refresh.
   const hasStalePeriod = old !== undefined && old.expires < old.staleUntil;
   const origin = { hasStalePeriod, isComputed: hasStalePeriod && old.isComputed };
+  const lasting = old?.hasDefaultExpiry === true ? undefined : old;
   if (change.tag === "delete") access.remove();
-  if (change.tag === "set") access.write(change.val, options, origin, expire === undefined ? old : undefined);
+  if (change.tag === "set") access.write(change.val, options, origin, expire === undefined ? lasting : undefined);
   if (change.tag === "touch" && old !== undefined && (expire !== undefined || access.hasExpiry)) {
     // Only the expiry changes, so a refresh goes on.
     const { claim } = access.read();
@@ -77,6 +79,6 @@ function perform(access: Access, old: Entry["value"], change: wit.Change, { expi
   }
   if (change.tag !== "increment") return { tag: "done" };
   const { sum, cbor } = add(old?.cbor, change.val, access.form);
-  access.write(cbor, options, origin, old);
+  access.write(cbor, options, origin, lasting);
   return { tag: "sum", val: sum };
 }

@@ -12,8 +12,8 @@ export const MAX_TIME = 100n * 366n * 86_400_000n;
 export interface Entry {
   readonly cache: string;
   readonly key: string;
-  /** `isComputed`: a lookup can bring the value back. */
-  value?: { cbor: Uint8Array; tags: string[]; expires: number; staleUntil: number; isComputed: boolean };
+  /** `isComputed`: a lookup can bring the value back. `hasDefaultExpiry`: nobody has chosen its expiry, so an update removes that. */
+  value?: { cbor: Uint8Array; tags: string[]; expires: number; staleUntil: number; isComputed: boolean; hasDefaultExpiry: boolean };
   /** Lets a revision notice a value that has come and gone. */
   writes?: number;
   failure?: { why: string; until: number; tags: string[] };

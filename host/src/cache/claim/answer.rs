@@ -18,7 +18,7 @@ use crate::cache::tags::{TagPreconditions, TagSnapshot};
 use crate::cache::update::counter;
 use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{Millis, millis};
-use crate::envelope::{Digests, Envelope, Tag};
+use crate::envelope::{DEFAULT_EXPIRY, Digests, Envelope, Tag};
 use crate::error::Error;
 use crate::store::{ClaimRelease, Entry, FillRequest, WriteCondition};
 
@@ -135,7 +135,7 @@ impl Cache {
         let needs_time = !matches!(answer.claim, AnsweredClaim::None)
             && (lifetime.due.is_some()
                 || matches!(answer.payload, Payload::Cbor(value) if counter::read(value, pipeline.serializer.is_none()).is_some()));
-        let took = took.max(needs_time.into());
+        let took = if lifetime.is_default { DEFAULT_EXPIRY } else { took.max(needs_time.into()) };
         let request = match answer.payload {
             Payload::Cbor(value) => self.fill_request(key, pipeline.encode(value.clone()).await?, lifetime, took, tags)?,
             Payload::Encoded(value) => self.fill_request(key, value.clone(), lifetime, took, tags)?,

@@ -398,7 +398,7 @@ impl Vacancy {
     async fn store_failure(&self, lease: &ClaimLease, envelope: Envelope, why: &str, kept: Millis) -> Result<bool, Error> {
         let (claim, payload) = (AnsweredClaim::OfLookup(lease, self), Payload::Failure(envelope, truncate(why)));
         let (kept, mut result) = (Some(kept), Ok(false));
-        let answer = Answer { key: &lease.key, claim, payload, lifetime: EntryLifetime { due: None, kept }, result: &mut result };
+        let answer = Answer { key: &lease.key, claim, payload, lifetime: EntryLifetime::exact(kept), result: &mut result };
         Box::pin(self.cache.answer(vec![answer], AnswerOptions { tags: &self.cache.tags, kept, ..AnswerOptions::default() }))
             .await?;
         result
@@ -498,7 +498,7 @@ impl Vacancy {
     pub(crate) async fn fill_kept(&self, value: Bytes, due: Duration, kept: Duration, tags: &[String]) -> Result<bool, Error> {
         let [due, kept] = [due, kept].map(|time| self.cache.within_max_expire(time));
         let due = Some(Millis::new("expire", due)?);
-        self.fill_for(value, Ok(EntryLifetime { due, kept: Some(Millis::new("expire", kept)?) }), tags).await
+        self.fill_for(value, Ok(EntryLifetime { due, kept: Some(Millis::new("expire", kept)?), is_default: false }), tags).await
     }
 }
 

@@ -17,7 +17,7 @@ use crate::cache::pipeline::Timestamps;
 use crate::cache::tags::{TAG_LEASE, TagPreconditions};
 use crate::cache::{Cache, Key};
 use crate::clock::{MAX_TIME, Millis, after};
-use crate::envelope::{EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
+use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::lock::LockHolder;
 use crate::store::{Counter, IncrementRequest, LockKeys, Replacement, Reply, SwapRequest, Token, Ttl};
@@ -240,13 +240,15 @@ impl Revision {
                 (Some(counter::write(sum, cache.inner.pipeline.serializer.is_none())), false, Committed::Sum(sum))
             }
         };
-        let lifetime = (restarts || !seen.has_value).then_some(lifetime);
+        // Nobody can compute a changed value again, so it loses the default expiry of computed values.
+        let has_default_expiry = self.header().is_some_and(|header| header.took == DEFAULT_EXPIRY);
+        let lifetime = (restarts || has_default_expiry || !seen.has_value).then_some(lifetime);
         let Some(NextEntry { bytes, tags_kept }) = self.next_entry(value, lifetime, tags).await.map_err(Error::not_written)?
         else {
             return Ok(None);
         };
         let new = match lifetime {
-            Some(EntryLifetime { due, kept }) => Replacement::NewExpiry { bytes: &bytes, due, kept },
+            Some(EntryLifetime { due, kept, .. }) => Replacement::NewExpiry { bytes: &bytes, due, kept },
             None => Replacement::SameExpiry(&bytes),
         };
         let prepaid = self.is_prepaid.then(|| cache.inner.store.prepaid());
@@ -296,6 +298,9 @@ impl Revision {
         // The new value was not computed. Only an entry with a stale period stays one that lookups refresh.
         if value.is_some() && timestamps.expires.is_none() {
             timestamps.took = 0;
+        } else if timestamps.took == DEFAULT_EXPIRY {
+            // A touch has chosen the expiry of a value that is still a computed one.
+            timestamps.took = 1;
         }
         let bytes = match value {
             Some(value) => pipeline.wrap(&self.key, value, timestamps, &tags)?,

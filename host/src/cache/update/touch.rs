@@ -19,7 +19,7 @@ impl Cache {
     /// See [`Cache::touch`].
     pub(in crate::cache) fn restart_expiry<'a>(&'a self, key: &'a Key<'_>, expire: Option<Duration>) -> Reply<'a, bool> {
         let touch = async move {
-            let (deadline, EntryLifetime { due, kept }) = (self.update_deadline(), self.inner.expiry.full_lifetime(expire)?);
+            let (deadline, EntryLifetime { due, kept, .. }) = (self.update_deadline(), self.inner.expiry.full_lifetime(expire)?);
             // There is no time to restart with, and the entry must not lose its own.
             let Some(kept) = kept else { return Ok(self.read_ttl(key).await.map_err(Error::not_written)? != Ttl::Absent) };
             let key = self.stored_key(key.parts()).await?;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::expiring::{Expiring, Slot};
 use crate::clock::{Millis, after, micros, millis};
 use crate::envelope::ClaimMark::{Touched, Voided};
-use crate::envelope::{EntryHeader, EntryOrigin, Envelope, PayloadKind, Tag, TagState, has_no_value, tags};
+use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Envelope, PayloadKind, Tag, TagState, has_no_value, tags};
 use crate::store::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, INVALIDATION_RETENTION, Replacement, StaleValue,
     SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, WriteCondition,
@@ -100,6 +100,7 @@ impl Entries {
             match (EntryHeader::read(&slot.value), tags(&slot.value)) {
                 _ if has_no_value(&slot.value) => return TouchOutcome::Absent,
                 (_, tags) if !tags.is_empty() && tags != *known => return TouchOutcome::Tagged(tags),
+                (Some(head), _) if head.took == DEFAULT_EXPIRY => return TouchOutcome::Declined,
                 (Some(head), _) => {
                     let claim = head.claim.and_then(|claim| claim.marked(Touched));
                     slot.value = moved(&slot.value, EntryHeader { expires, claim, ..head });

@@ -137,6 +137,7 @@ every_store! {
     updates::update_of_a_wrong_entry_changes_nothing
     updates::rate_limiter_keeps_a_slow_key_beyond_the_pinned_expiry
     updates::counter_and_marker_get_no_stale_period
+    updates::changed_value_loses_the_default_expiry_and_keeps_a_chosen_one
     updates::rate_limiter_admits_exactly_its_capacity
     updates::rate_limiter_allows_after_its_wait_and_leaves_no_key
     entries::entries_are_kept

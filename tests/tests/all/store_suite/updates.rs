@@ -237,6 +237,27 @@ pub(super) async fn counter_and_marker_get_no_stale_period(store: Shared, name: 
     }
 }
 
+pub(super) async fn changed_value_loses_the_default_expiry_and_keeps_a_chosen_one(store: Shared, name: &str) {
+    const DAY: Duration = Duration::from_hours(24);
+    let herd = Herd { herd_timeout: HOUR, extend_timeout: HOUR };
+    for (herd, tag) in [(None, None), (None, Some("t")), (Some(herd), None)] {
+        let cache = Caches::new(store.clone()).cache(name).herd(herd).open().unwrap().with_tags(tag).unwrap();
+        for (key, expire) in [("counter", None), ("record", None), ("touched", None), ("chosen", Some(DAY))] {
+            cache.get_or_try_insert_with_expiry(key, || async { Ok::<_, Error>((1, expire)) }).await.unwrap();
+            assert!(matches!(cache.ttl(key).await, Ok(Ttl::Remaining(left)) if 23 * HOUR < left), "{key}");
+        }
+        assert_eq!(cache.touch("touched", Some(DAY)).await, Ok(true));
+        assert_eq!(cache.update("record", |old: Option<u8>| old.unwrap() + 1).await, Ok(2));
+        for key in ["counter", "touched", "chosen"] {
+            assert_eq!(cache.increment(key, 1, None).await, Ok(2), "{key}");
+        }
+        for (key, stays) in [("counter", true), ("record", true), ("touched", false), ("chosen", false)] {
+            assert_eq!((cache.ttl(key).await == Ok(Ttl::Persistent), cache.get(key).await), (stays, Ok(Some(2))), "{key}");
+        }
+        cache.clear().await.unwrap();
+    }
+}
+
 pub(super) async fn update_under_a_lock_notices_a_conflict_and_a_silent_loss(store: Shared, name: &str) {
     use bellwether::lock::contract::AnyGuard;
 

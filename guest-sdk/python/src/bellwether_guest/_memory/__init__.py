@@ -38,6 +38,8 @@ class Entry:
     tags: list[str]
     # Whether a lookup can bring the value back.
     is_computed: bool = False
+    # Whether nobody has chosen the expiry of a computed value. An update removes such an expiry.
+    has_default_expiry: bool = False
     # Until then, a `get` has asked its caller to recompute the stale value.
     claimed_until: float = 0
     # Tells an update that has read the entry why it is gone.

@@ -139,6 +139,7 @@ class Cache(Resource):
         elif isinstance(operation, wit.Operation_Touch) and entry is not None:
             if options.expire or self.expire:
                 entry.stale_at, entry.gone_at = self._ends(options.expire, _has_stale_period(entry))
+                entry.has_default_expiry = False
         else:
             return wit.Applied_Skipped()
         return wit.Applied_Done()
@@ -161,10 +162,11 @@ class Cache(Resource):
     def write(
         self, address: Address, value: bytes, expire: int | None, tags: Sequence[str], *, has_stale_period: bool = True, is_computed: bool = False
     ) -> None:
-        if is_computed and expire is None and isinstance(self.options.expire, wit.Expiry_Default):
-            expire = COMPUTED_EXPIRY
+        has_default_expiry = is_computed and expire is None and isinstance(self.options.expire, wit.Expiry_Default)
+        if has_default_expiry:
+            expire, has_stale_period = COMPUTED_EXPIRY, False
         _remove(address)
-        store.entries[address] = Entry(value, *self._ends(expire, has_stale_period), list(tags), is_computed)
+        store.entries[address] = Entry(value, *self._ends(expire, has_stale_period), list(tags), is_computed, has_default_expiry)
 
     def change(self, address: Address, old: Entry | None, value: bytes, expire: int | None, tags: list[str]) -> None:
         """Writes a value that keeps the expiry and the tags of `old`, unless it has its own."""
@@ -175,7 +177,7 @@ class Cache(Resource):
             self.write(address, value, expire, tags, has_stale_period=False)
         elif old.is_invalidated:
             _remove(address)
-        elif expire is not None:
+        elif expire is not None or old.has_default_expiry:
             self.write(address, value, expire, tags or old.tags, has_stale_period=has_stale_period, is_computed=is_computed)
         else:
             # The result of a refresh is discarded, but no second one begins before its end.
@@ -194,7 +196,8 @@ class Cache(Resource):
         if count is None or not all(-(2**63) <= number < 2**63 for number in (count, count + by)):
             raise InvalidError(f"the value or the sum of {address.key!r} is no signed integer of 64 bits: delete the entry, or use `update`")
         count += by
-        self.change(address, old, encode(str(count).encode() if is_ascii else count), None if old else options.expire, options.tags)
+        expire = options.expire if old is None or old.has_default_expiry else None
+        self.change(address, old, encode(str(count).encode() if is_ascii else count), expire, options.tags)
         return count
 
     def _read(self, address: Address) -> object:

@@ -20,6 +20,10 @@ if tags and offset and size > 0 then
     return start
   end
 end
+-- The envelope says that the entry has the default expiry (envelope.rs), which would no longer be true.
+if is_claimable(head) and string.sub(head, 39, 42) == '\255\255\255\255' then
+  return false
+end
 -- An entry without a stale period gets none, because it can be a counter or a marker.
 if due and (not is_claimable(head) or struct.unpack('<I8', head, 23) == 0) then
   kept, due = ARGV[2], nil
