@@ -34,16 +34,22 @@ enum Stored {
 struct Origin {
     has_stale_period: bool,
     is_computed: bool,
+    /// Nobody has chosen the expiry of this computed value, so the first change gives it that of a new entry.
+    has_default_expiry: bool,
 }
 
 impl Origin {
     fn new(who: ClientId, life: Lifetime, is_computed: bool) -> Self {
-        Self { has_stale_period: who != PLAIN && life != Lifetime::Endless, is_computed }
+        Self {
+            has_stale_period: who != PLAIN && life != Lifetime::Endless,
+            is_computed,
+            has_default_expiry: is_computed && life == Lifetime::Endless,
+        }
     }
 
     /// After an update or a touch that gives a new expiry.
     fn restarted(self, who: ClientId) -> Self {
-        Self { has_stale_period: self.has_stale_period && who != PLAIN, ..self }
+        Self { has_stale_period: self.has_stale_period && who != PLAIN, has_default_expiry: false, ..self }
     }
 
     /// Whether the entry has expired when the next operation begins.
@@ -129,10 +135,9 @@ impl Model {
                 None => Outcome::Nothing,
                 Some(mut pending) => {
                     pending.tags.extend(tags.iter().filter(|tag| !pending.tags.contains(tag)).copied().collect::<Vec<_>>());
-                    // A computed value always expires.
-                    let life = if *life == Lifetime::Endless { Lifetime::Long } else { *life };
-                    let tagged = self.tags.assign(&pending.tags, Origin::new(*who, life, true).is_gone(life));
-                    Outcome::Is(self.answer(*who, *key, &pending, value, life, tagged))
+                    let origin = Origin::new(*who, *life, true);
+                    let tagged = self.tags.assign(&pending.tags, origin.is_gone(*life));
+                    Outcome::Is(self.answer(origin, *key, &pending, value, *life, tagged))
                 }
             },
             Operation::Fail(who, key) => match self.vacancy(*who, *key) {
@@ -181,8 +186,8 @@ impl Model {
                 self.touched.extend(*claim);
             }
             (Update::Delete | Update::Touch, _) => _ = self.entries.remove(&key),
-            (_, Some(Stored::Value { value, claim, tags: had, .. }))
-                if update == Update::Increment || life == Lifetime::Endless =>
+            (_, Some(Stored::Value { value, claim, tags: had, origin, .. }))
+                if !origin.has_default_expiry && (update == Update::Increment || life == Lifetime::Endless) =>
             {
                 (*value, *claim) = (new, claim.filter(|claim| !self.touched.contains(claim)));
                 self.voided.extend(*claim);
@@ -230,7 +235,9 @@ impl Model {
             match self.promises.remove(&(who, *key)) {
                 None => self.store(origin, *key, value, life, tagged.clone()),
                 Some(pending) => {
-                    self.answer(who, *key, &PendingClaim { tags: tags.to_vec(), ..pending }, value, life, tagged.clone());
+                    // A set has no default expiry, even if it answers a `get`.
+                    let origin = Origin { is_computed: true, ..origin };
+                    self.answer(origin, *key, &PendingClaim { tags: tags.to_vec(), ..pending }, value, life, tagged.clone());
                 }
             }
         }
@@ -239,7 +246,7 @@ impl Model {
 
     /// Stores a computed value if its claim is still valid and none of its tags, or of the tags of the stale value, was
     /// invalidated since the claim. Returns whether it was stored.
-    fn answer(&mut self, who: ClientId, key: Key, pending: &PendingClaim, value: u64, life: Lifetime, tagged: Tagged) -> bool {
+    fn answer(&mut self, origin: Origin, key: Key, pending: &PendingClaim, value: u64, life: Lifetime, tagged: Tagged) -> bool {
         if self.voided.contains(&pending.claim)
             || self.tags.were_invalidated_since(pending.tags.iter().chain(&pending.old), pending.since)
         {
@@ -248,7 +255,7 @@ impl Model {
         }
         let stands = self.claim(key) == Some(pending.claim);
         if stands {
-            self.store(Origin::new(who, life, true), key, value, life, tagged);
+            self.store(origin, key, value, life, tagged);
         }
         stands
     }
@@ -257,7 +264,7 @@ impl Model {
         if origin.is_gone(life) {
             self.entries.remove(&key);
         } else {
-            let (due, endless) = (life == Lifetime::Moment, life == Lifetime::Endless);
+            let (due, endless) = (life == Lifetime::Moment, life == Lifetime::Endless && !origin.has_default_expiry);
             self.entries.insert(key, Stored::Value { value, due, claim: None, endless, origin, tags });
         }
     }
