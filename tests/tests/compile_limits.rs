@@ -29,7 +29,7 @@ const TESTS: [(&str, fn()); 7] = [
 /// How much longer than its limit a compilation may take on a machine that does much else.
 const DELAY: Duration = Duration::from_secs(30);
 
-/// With this variable, the program is that of an embedder who has left out `compiler_process`.
+/// If this variable is set, the test program does not call `compiler_process`.
 const WITHOUT_CALL: &str = "BELLWETHER_TEST_WITHOUT_COMPILER_PROCESS";
 
 fn main() -> ExitCode {

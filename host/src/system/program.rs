@@ -22,8 +22,8 @@ pub fn running_version() -> io::Result<PathBuf> {
     if link.exists() { Ok(link) } else { path() }
 }
 
-/// Whether a function is in the file of [`running_version`], and that file runs with the rights of whoever starts it. The function may
-/// then act on variables of the environment before `main`. False in a shared library, and except on Linux.
+/// Whether the executable of [`running_version`] contains this function, and gains no privileges when it starts, as by setuid. Only then may
+/// the function trust environment variables before `main`. False in a shared library, and on systems other than Linux.
 pub(crate) fn starts_with(function: extern "C" fn()) -> bool {
     cfg_select! {
         target_os = "linux" => {

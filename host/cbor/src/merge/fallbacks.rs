@@ -12,7 +12,7 @@ use super::ignored::Reader;
 use super::pass::may_be_form_of;
 use crate::items::{Container, head_of, offset, put};
 
-/// Fields of one name are judged together. The names after so many share one verdict, because they are probably the keys of a map.
+/// The most field names that the merge checks separately. It checks all further names as one, because they are probably the keys of a map.
 const MAX_NAMES: usize = 32;
 
 /// A number that a type raises to at most this one may be its version.
