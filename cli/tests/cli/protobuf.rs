@@ -116,6 +116,9 @@ async fn protobuf_value_that_does_not_fit_names_its_field() {
         (json!({ "lines": [{ "weight": 1e300 }] }), "the field `lines[0].weight` is out of the range of float"),
         (json!({ "states": { "1": "PAID" } }), "the field `states[0].key` is a text"),
         (json!({ "colour": 1 }), "the field `colour` is not in shop.Order"),
+        (json!({ "$unknown": "580" }), "the field `$unknown` is not hexadecimal"),
+        (json!({ "$unknown": "58" }), "the field `$unknown` is damaged"),
+        (json!({ "$unknown": "0801" }), "the field `$unknown` has the field `id` of shop.Order"),
         (json!({ "id": null }), "the field `id` is null, and not `optional`"),
         (json!({ "card": "1", "cash": true }), "the field `cash` is in one `oneof` with `card`"),
         (json!({ "payment": "card" }), "the field `payment` names a member that is not set"),
@@ -141,6 +144,49 @@ async fn protobuf_value_is_changed_by_a_program_that_knows_only_the_members_of_a
             assert_eq!((&read["card"], &read["cash"], read.get("payment")), (&json!(null), &cash, named));
         }
     }
+}
+
+#[tokio::test]
+async fn protobuf_update_keeps_the_fields_of_a_newer_schema_or_fails() {
+    #[derive(Debug, serde::Serialize, serde::Deserialize)]
+    struct Order {
+        id: u64,
+        lines: Vec<Line>,
+        cash: Option<bool>,
+    }
+
+    #[derive(Debug, serde::Serialize, serde::Deserialize)]
+    struct Line {
+        count: u32,
+    }
+
+    let newer =
+        SCHEMA.replace("weight = 3;", "weight = 3; string colour = 4;").replace("cash = 8;", "cash = 8; string gift = 11;");
+    let (server, folder, newer) = (redis(), compiled(SCHEMA), compiled(&newer));
+    let (old, new) = (orders(&server.url(), &folder).await, orders(&server.url(), &newer).await);
+    let (stored, read) = (json!({ "id": 1, "lines": [{ "colour": "red" }], "gift": "g" }), async || {
+        serde_json::to_value(new.get::<Value>("a").await.unwrap().unwrap()).unwrap()
+    });
+    new.set("a", &stored, None).await.unwrap();
+    let mut expected = read().await;
+    expected["id"] = json!(2);
+    old.update("a", |order: Option<Order>| Order { id: 2, ..order.unwrap() }).await.unwrap();
+    assert_eq!(read().await, expected);
+    old.set("a", &old.get::<Value>("a").await.unwrap().unwrap(), None).await.unwrap();
+    assert_eq!(read().await, expected);
+
+    let changed = old.update("a", |order: Option<Order>| Order { lines: vec![Line { count: 1 }], ..order.unwrap() }).await;
+    assert!(changed.unwrap_err().to_string().contains("lines[]"));
+    assert_eq!(read().await, expected);
+    old.update("a", |order: Option<Order>| Order { cash: Some(true), ..order.unwrap() }).await.unwrap();
+    assert_eq!(read().await["payment"], "cash");
+
+    let dropping = bare(&loaded(&server.url(), &folder, &[("unknown_fields", "drop")]).await.unwrap());
+    for (cache, has_key) in [(&old, true), (&dropping, false)] {
+        assert_eq!(format!("{:?}", cache.get::<Value>("a").await.unwrap()).contains("$unknown"), has_key);
+    }
+    old.update("a", |order: Option<Order>| bellwether::cache::Replace(order.unwrap())).await.unwrap();
+    assert_eq!(read().await["lines"][0]["colour"], "");
 }
 
 #[tokio::test]

@@ -105,7 +105,7 @@ impl Form {
 }
 
 /// The meaning of a setting, if it is given.
-fn choice<T: Copy>(settings: &mut Settings, name: &'static str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+pub(crate) fn choice<T: Copy>(settings: &mut Settings, name: &'static str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
     let Some(text) = settings.parse::<String>(name)? else { return Ok(None) };
     let known: Vec<_> = choices.iter().map(|(known, _)| *known).collect();
     let chosen = choices.iter().find(|(known, _)| *known == text).map(|(_, meaning)| Some(*meaning));

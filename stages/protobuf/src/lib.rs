@@ -8,7 +8,7 @@ use bellwether_guest::{Configure, Serializer, Settings};
 use prost::Message as _;
 
 use self::descriptor::FileSet;
-use self::form::Form;
+use self::form::{Form, choice};
 use self::schema::Schema;
 
 mod descriptor;
@@ -18,6 +18,7 @@ mod misfit;
 mod output;
 mod read;
 mod schema;
+mod unknown;
 mod wire;
 mod write;
 
@@ -32,10 +33,11 @@ impl Configure for Protobuf {
     fn configure(settings: &mut Settings) -> Result<(), String> {
         let (descriptors, name) = (settings.bytes("descriptor_set"), settings.parse::<String>("message")?);
         let form = Form::of(settings)?;
+        let keeps_unknown = choice(settings, "unknown_fields", &[("keep", true), ("drop", false)])?.unwrap_or(true);
         let descriptors = descriptors.ok_or_else(|| format!("`descriptor_set` is missing: {REMEDY}"))?;
         let files = FileSet::decode(descriptors.as_slice())
             .map_err(|why| format!("`descriptor_set` cannot be used ({why}): {REMEDY}"))?;
-        SCHEMA.set(Some(Schema::new(&files, &name.unwrap_or_default(), form)?));
+        SCHEMA.set(Some(Schema::new(&files, &name.unwrap_or_default(), form, keeps_unknown)?));
         Ok(())
     }
 }

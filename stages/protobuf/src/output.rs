@@ -63,6 +63,11 @@ impl Output {
         self.0.truncate(position);
     }
 
+    pub(crate) fn insert(&mut self, position: usize, bytes: &[u8]) {
+        self.bytes(bytes);
+        self.0[position..].rotate_right(bytes.len());
+    }
+
     #[inline]
     fn make_room(&mut self, bytes: usize) {
         if self.0.capacity() - self.0.len() < bytes {

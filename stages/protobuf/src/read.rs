@@ -12,6 +12,7 @@ use crate::map_order;
 use crate::misfit::{Depth, Misfit};
 use crate::output::{Major, Output, append_each};
 use crate::schema::{Field, Kind, Label, Message, Oneof, Schema};
+use crate::unknown;
 use crate::wire::{Item, low, signed};
 
 pub(crate) fn value(schema: &Schema, bytes: &[u8]) -> Result<Vec<u8>, Misfit> {
@@ -50,9 +51,11 @@ struct Scanned<'a> {
 impl Reader<'_> {
     fn message(&mut self, schema: &Message, bytes: &[u8], depth: Depth) -> Result<(), Misfit> {
         let message = Scanned { schema, bytes, base: self.found.len(), depth: depth.in_message()? };
-        self.scan(message)?;
+        let unknown_size = self.scan(message)?;
+        // Wrappers and the entries of maps never gain a field.
+        let has_unknown = unknown_size > 0 && self.schema.keeps_unknown && !schema.is_bare;
         if !schema.is_bare {
-            self.output.head(Major::Map, self.count_keys(message) as u64);
+            self.output.head(Major::Map, self.count_keys(message) as u64 + u64::from(has_unknown));
         }
         for (place, field) in schema.fields.iter().enumerate() {
             match field.oneof.map(|at| &schema.oneofs[at]) {
@@ -61,18 +64,24 @@ impl Reader<'_> {
                 None => self.field(message, place)?,
             }
         }
+        if has_unknown {
+            unknown::to_value(schema, bytes, unknown_size, &mut self.output)?;
+        }
         self.found.truncate(message.base);
         Ok(())
     }
 
-    fn scan(&mut self, Scanned { schema, bytes, base, .. }: Scanned<'_>) -> Result<(), Misfit> {
+    /// Returns the size of the unknown fields.
+    fn scan(&mut self, Scanned { schema, bytes, base, .. }: Scanned<'_>) -> Result<usize, Misfit> {
         append_each(&mut self.found, schema.fields.iter().map(|_| Found::default()));
-        let (all, mut rest) = (&mut self.found[base..], bytes);
+        let (all, mut rest, mut unknown_size) = (&mut self.found[base..], bytes, 0);
         while !rest.is_empty() {
             let start = bytes.len() - rest.len();
             let (number, item) = Item::of_field(&mut rest)?;
-            // A newer schema can have added the field.
-            let Some(place) = schema.place_of(number) else { continue };
+            let Some(place) = schema.place_of(number) else {
+                unknown_size += bytes.len() - rest.len() - start;
+                continue;
+            };
             let (field, wire_type) = (&schema.fields[place], schema.fields[place].kind.wire_type());
             let items = match field.label {
                 _ if item.wire_type == wire_type => 1,
@@ -91,7 +100,7 @@ impl Reader<'_> {
             }
             (found.end, found.items) = (bytes.len() - rest.len(), found.items + items);
         }
-        Ok(())
+        Ok(unknown_size)
     }
 
     fn count_keys(&self, message: Scanned<'_>) -> usize {

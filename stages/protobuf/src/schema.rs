@@ -10,6 +10,8 @@ use crate::form::Form;
 
 pub(crate) struct Schema {
     pub(crate) form: Form,
+    /// Whether a value has the [unknown fields](crate::unknown) of its messages.
+    pub(crate) keeps_unknown: bool,
     /// The first is that of the values.
     pub(crate) messages: Vec<Message>,
     pub(crate) enums: Vec<Enum>,
@@ -93,7 +95,7 @@ const LISTED: usize = 20;
 
 impl Schema {
     /// Prepares the message `root`, and all types that it refers to.
-    pub(crate) fn new(set: &FileSet, root: &str, form: Form) -> Result<Self, String> {
+    pub(crate) fn new(set: &FileSet, root: &str, form: Form, keeps_unknown: bool) -> Result<Self, String> {
         let mut types = BTreeMap::new();
         for file in &set.files {
             declare(&mut types, file, &file.package, &file.messages, &file.enums);
@@ -114,7 +116,7 @@ impl Schema {
         while let Some(&(name, message, file)) = builder.wanted.get(messages.len()) {
             messages.push(builder.message(name, message, file.rules()?)?);
         }
-        Ok(Self { form, messages, enums: builder.enums })
+        Ok(Self { form, keeps_unknown, messages, enums: builder.enums })
     }
 
     pub(crate) fn root(&self) -> &Message {

@@ -9,6 +9,7 @@ use crate::descriptor::Presence;
 use crate::misfit::{Depth, Misfit};
 use crate::output::{Output, append_each};
 use crate::schema::{Field, Key, Kind, Label, Message, Oneof, Schema};
+use crate::unknown;
 
 pub(crate) fn message(schema: &Schema, value: &[u8]) -> Result<Vec<u8>, Misfit> {
     let mut writer = Writer { schema, rest: value, output: Output::for_input(value), given: Vec::new() };
@@ -55,7 +56,7 @@ impl Writer<'_> {
         }
         let Header::Map(mut left) = head else { return Err(wrong_type(head, &format!("a map for {}", schema.name))) };
         append_each(&mut self.given, schema.fields.iter().map(|_| Given::Nothing));
-        let (mut next, mut named) = (0, Vec::new());
+        let (mut next, mut named, mut start) = (0, Vec::new(), Some(self.output.position()));
         while let Some(head) = self.next(&mut left)? {
             let Header::Text(length) = head else {
                 return Err(Misfit::new(format!("has {} as the name of a field", type_of(head))));
@@ -71,6 +72,7 @@ impl Writer<'_> {
                     self.named_member(schema, &schema.oneofs[at], head).map(|()| named.push(&schema.oneofs[at]))
                 }
                 Some(Key::Oneof(at)) => self.variant(message, &schema.oneofs[at], head),
+                None if *name == *unknown::KEY.as_bytes() => self.unknown_fields(schema, head, start.take()),
                 None if self.schema.form.is_plain() => Err(Misfit::new(format!("is not in {}", schema.name))),
                 None => Err(Misfit::new(format!("is not in {} with `form = \"prost\"`: {NAMES}", schema.name))),
             };
@@ -87,6 +89,17 @@ impl Writer<'_> {
             return Err(Misfit::missing(&field.name));
         }
         self.given.truncate(message.base);
+        Ok(())
+    }
+
+    /// Puts the unknown fields at the `start` of their message. One can be a newer member of a `oneof`, of which the last member
+    /// counts. So a member that the value sets replaces it.
+    #[cold]
+    fn unknown_fields(&mut self, schema: &Message, head: Header, start: Option<usize>) -> Result<(), Misfit> {
+        let start = start.ok_or_else(|| Misfit::new("is given twice"))?;
+        let Header::Text(length) = head else { return Err(wrong_type(head, "the text that was read")) };
+        let fields = unknown::from_text(schema, &self.string(length)?)?;
+        self.output.insert(start, &fields);
         Ok(())
     }
 

@@ -228,7 +228,7 @@ fn bytes_of(runtime: &Runtime) -> Cache {
 #[test]
 fn protobuf_structs_of_prost_are_read_and_written_as_prost_does() {
     let tokio = tokio::runtime::Runtime::new().unwrap();
-    let runtime = tokio.block_on(loaded("memory:", &compiled(PROTO3), &[("form", "prost")])).unwrap();
+    let runtime = tokio.block_on(loaded("memory:", &compiled(PROTO3), &[("form", "prost"), ("unknown_fields", "drop")])).unwrap();
     let (orders, bytes) = (bare(&runtime), bytes_of(&runtime));
     for_all(100, &(orders_of_prost(), orders_of_prost()), |(order, other)| {
         tokio.block_on(async {
