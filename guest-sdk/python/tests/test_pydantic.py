@@ -293,7 +293,7 @@ def test_model_reads_the_data_of_other_programs():
         (BaseModel, {}, "expected BaseModel"),
         (Item, {"name": "tea", "count": 0}, "`count`: Input should be greater than 0"),
         (Item, {"name": "tea", "count": "hidden"}, "`count`: Input should be a valid integer"),
-        (Price, {"cents": -1}, "is negative"),
+        (Price, {"cents": -1}, "`cents`: value error"),
         (Account, {"key": "hidden", "site": "hidden", "sizes": []}, "`site`"),
         (Doubled, {"number": -1}, "greater than 0"),
     ],

@@ -120,7 +120,11 @@ def step(old, seed):
         case 0:
             record.count += 1
         case 1:
-            return replace(old, one=replace(old.one, count=old.one.count + 1))
+            one = replace(old.one, count=old.one.count + 1)
+            if isinstance(one, Normalised):
+                # An update refuses a copy that has lost the stored capitals.
+                one.title = old.one.title
+            return replace(old, one=one)
         case 2:
             dice.shuffle(old.rows)
         case 3:
@@ -148,6 +152,9 @@ def test_update_equals_get_and_set(kind, form):
         # Nor can an object of that form have the unknown value of an enum.
         for record in (one, named, *rows) if (kind, form) == (Defaults, "exact") else ():
             record.pop("plan", None)
+        # A read of that form does not restore the capitals, so an update fails.
+        for record in (one, named, *rows) if (kind, form) == (Normalised, "exact") else ():
+            record.pop("title", None)
         entry = {"one": one, "rows": rows, "named": {"a": named}, "pair": [1, paired], "wait": timedelta(1) if form == "exact" else None}
         source.set_many({"set": entry, "update": entry})
         for day in range(1, 6):

@@ -15,7 +15,7 @@ from uuid import UUID
 import pytest
 from pydantic import BaseModel, Field, field_validator
 
-from bellwether_guest import Cache, EncodeError, InvalidError
+from bellwether_guest import Cache, EncodeError
 
 # A test has to expect each warning.
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
@@ -100,8 +100,8 @@ def test_computed_value_keeps_its_classes(cache):
     cache.get_or_compute("size", lambda: (3, 4))
     assert cache.get("size") == (3, 4)
 
-    with pytest.raises(InvalidError):
-        cache.get_or_compute("ann", lambda: User("Ann"))  # no type names the dataclass
+    with pytest.warns(RuntimeWarning, match="is not stored"):
+        assert cache.get_or_compute("ann", lambda: User("Ann")) == User("Ann")  # no type names the dataclass
 
     assert type(cache.get_or_compute("stock", lambda: defaultdict(lambda: 1), type=dict)) is dict
 

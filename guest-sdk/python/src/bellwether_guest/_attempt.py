@@ -21,7 +21,7 @@ from ._losses import DERIVED, Derived, Loss, Losses, described, losses_of
 from ._merge import text_of
 from ._models import is_model
 from ._paths import quoted
-from ._reading import noting
+from ._reading import Reading
 from ._stored_form import StoredForm
 from ._types import annotation, label, named_classes
 from ._unknown_fields import UnknownFields
@@ -35,15 +35,19 @@ class Attempt:
         self.stored = stored
         self._function, self._default, self._wanted = function, default, wanted
         self._plain = plain
-        with noting() as reading:
+        with Reading() as reading:
             old = _fresh(default) if stored is None else decode(stored, wanted)
         self._derived = self._derived_in(old)
-        self._unknown = None if replace else UnknownFields(old, reading)
-        self._fallbacks = None if replace else Fallbacks(old, reading)
+        was_exact = is_exact(stored or b"")
+        self._unknown = UnknownFields(old, reading) if reading.ignored and not replace else None
+        may_have_fallbacks = reading.checked or reading.members or was_exact
+        self._fallbacks = Fallbacks(old, reading, is_exact=was_exact) if may_have_fallbacks and not replace else None
         self._form = None
         if stored is not None and not replace and not (plain and stored.startswith((EXACT, TYPESCRIPT))):
             self._form = StoredForm(stored, old, wanted, reading)
-        self._was_plain = (default is not None and default is not MISSING) if stored is None else not is_exact(stored)
+        self._was_plain = (default is not None and default is not MISSING) if stored is None else not was_exact
+        # Those of the parts of the result, once it has been encoded in the plain form.
+        self._classes: set[type] | None = None
         self.result = function(old)
         # The function makes a `defaultdict` of its argument itself, and other languages could not read one.
         self._value = dict(self.result) if type(old) is dict and type(self.result) is defaultdict else self.result
@@ -51,7 +55,7 @@ class Attempt:
     def encode(self, *, may_be_exact: bool, secrets: bool) -> bytes:
         """The bytes to store. Raises `EncodeError` if the result would come back changed, or the entry would lose data."""
         data = self._best_form(may_be_exact)
-        if not secrets:
+        if not secrets and (self._classes is None or is_exact(data) or _secrets.may_be_in(self._classes)):
             _secrets.refuse(self._value, is_exact=is_exact(data))
         if not secrets and _secrets.may_be_read_by(self._wanted):
             # The type can make a model of a dictionary.
@@ -84,8 +88,6 @@ class Attempt:
         except DecodeError as error:
             if not isinstance(error.__cause__, UnnamedClass):
                 raise self._misfit(error) from None
-        except InvalidError:
-            pass
         except EncodeError as error:
             raise self._changed(None, f"convert it to plain data, {_ACCEPT}", f"returned what cannot be stored: {error}") from None
         else:
@@ -111,13 +113,17 @@ class Attempt:
         """The paths of the stored data that these bytes should have kept."""
         if self._form is not None and (paths := self._form.lost_in(data)):
             return list(map(text_of, dict.fromkeys(paths)))
+        if self._unknown is None:
+            return []
         merged, placed = ((), ()) if self._form is None else self._form.merged_records()
-        return [] if self._unknown is None else list(self._unknown.lost_in(data, self._wanted, self._value, merged, placed))
+        return list(self._unknown.lost_in(data, self._wanted, self._value, merged, placed))
 
     def _derived_in(self, old: object) -> Derived | None:
         """The exact form has stored these attributes, and a default can have its own."""
+        if self._wanted is Any or is_exact(self.stored or b""):
+            return None
         with suppress(Error):
-            if self._wanted is not Any and not is_exact(self.stored or b"") and Derived.may_exist(self._wanted):
+            if Derived.may_exist(self._wanted):
                 return Derived(decode(encode(old), self._wanted) if self.stored is None else old)
         return None
 
@@ -142,13 +148,19 @@ class Attempt:
 
     @functools.cached_property
     def _merged(self) -> bytes | None:
-        return None if self._form is None else self._form.changed_to(self._value)
+        return None if self._form is None else self._form.changed_to(self._value, self._encode_plain)
 
     def _forms(self) -> Iterator[bytes]:
         if self._merged is not None:
             yield self._merged
         with suppress(EncodeError):
-            yield encode(self._value)
+            yield self._encode_plain()[0]
+
+    def _encode_plain(self) -> tuple[bytes, set[type]]:
+        classes: set[type] = set()
+        data = encode(self._value, classes=classes)
+        self._classes = classes
+        return data, classes
 
     def _is_equal(self, loss: Loss) -> bool:
         """An `IntEnum` or a `StrEnum` equals its value, so it does not make a plain entry unreadable for other languages."""

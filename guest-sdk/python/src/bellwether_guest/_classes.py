@@ -176,6 +176,9 @@ def field_names(kind: type) -> tuple[str, ...]:
 def hidden_attributes(record: Any) -> dict[str, Any]:
     """The attributes of a dataclass that are no fields."""
     kind: type = type(record)
+    layout = _layout(kind)
+    if layout.is_ordinary_dataclass and layout.data_fields.issuperset(getattr(record, "__dict__", ())):
+        return {}
     fields = set(field_names(kind))
     return {name: value for name, value in attributes(record).items() if name not in fields}
 

@@ -18,7 +18,7 @@ from typing import Any, Final
 from . import _model_readers, _model_tags, _reading
 from ._classes import CACHED_TYPES, FACTORIES, PLAIN, SCALARS, field_names, has_own_factory, is_same
 from ._decoder import loads
-from ._errors import EncodeError, InvalidError
+from ._errors import EncodeError, InvalidError, without_data
 from ._foreign import restore, unquote
 from ._models import is_model
 from ._rivals import Ambiguous, misfit, names_own_class, writer_knows
@@ -293,7 +293,7 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
     def convert_union(value: Any) -> Any:
         if type(value) in members:
             return value
-        for function in functions if is_exact else ():
+        for function in functions if is_exact and has_choice else ():
             with suppress(TypeError, ValueError):
                 if is_same(function(value), value):
                     return value
@@ -310,7 +310,7 @@ def _union(members: tuple[Any, ...], source: Source) -> _Function:
             try:
                 result = function(value)
             except (TypeError, ValueError) as why:
-                problems.append(str(why))
+                problems.append(str(without_data(why)))
                 continue
             if refuse_rivals:
                 refuse_rivals(value, result, functions.index(function), ranks)
@@ -441,7 +441,8 @@ def _record(record: Any, arguments: tuple[Any, ...], source: Source) -> _Functio
                     # A call finds a parameter much faster by the very object that is its name.
                     values[name if is_dataclass else key] = item if type(item) in ready else function(item)
                 except (TypeError, ValueError) as why:
-                    raise TypeError(f"field `{key}`: {why}") from why
+                    cause = without_data(why)
+                    raise TypeError(f"field `{key}`: {cause}") from cause
             elif is_exact and not is_dataclass:
                 values[key] = item
         if (reading := current_reading()) is None:
@@ -477,19 +478,19 @@ def _dataclass_builder(record: Any, is_exact: bool) -> _Function:
         return _model_readers.dataclass(record)
     names = dict.fromkeys(field_names(record)).keys()
     without_init = [field.name for field in dataclasses.fields(record) if not field.init]
-    may_restore = hasattr(record, "__post_init__") and not is_exact
-    if not without_init and not may_restore:
+    has_checks = hasattr(record, "__post_init__") or _model_readers.is_validated_dataclass(record)
+    if not without_init and not has_checks:
         return lambda values: record(**values)
 
     def build(values: dict[str, Any]) -> Any:
         given = {name: item for name, item in values.items() if name not in without_init} if without_init else values
         instance = record(**given)
-        restores = may_restore and values.keys() <= names
-        if restores:
+        is_checked = has_checks and values.keys() <= names
+        if is_checked:
             _reading.note_checked(instance, given)
         # The stored fields have passed `__post_init__` before. It may check them again, but not change them again.
         # An entry with an `InitVar` has another writer, and `__post_init__` has yet to move that value into the fields.
-        for name in names if restores else without_init:
+        for name in names if is_checked and not is_exact else without_init:
             if name in values:
                 # The class can be frozen.
                 object.__setattr__(instance, name, values[name])

@@ -58,3 +58,13 @@ class DecodeError(Error):
 
 class ComputeFailedError(Error):
     """Others failed to compute the value while this caller waited, or so recently that it is too soon to try again."""
+
+
+def without_data(error: Exception) -> Exception:
+    """For an exception during a read. Only the SDK's own texts are sure to show no stored value, so another one keeps just its class and stack."""
+    last = error.__traceback__
+    while last and last.tb_next:
+        last = last.tb_next
+    if last is None or last.tb_frame.f_globals.get("__package__") == __package__:
+        return error
+    return ValueError(f"`{last.tb_frame.f_code.co_name}` raised {type(error).__name__}").with_traceback(error.__traceback__)

@@ -15,7 +15,7 @@ from ._classes import SCALARS, attributes, hidden_attributes, is_same
 from ._converters import Source, convert
 from ._errors import EncodeError
 from ._paths import quoted, step, walk
-from ._reading import Reading, noting
+from ._reading import Reading
 from ._types import field_types, named_classes
 from ._values import decode, encode_exact, encode_given
 
@@ -83,7 +83,7 @@ def losses_of(value: Any, data: bytes, wanted: Any, path: str = "", derived: Der
 
     The conversions that the type or a field of a dataclass asks for are no loss. Nor is what `__post_init__` does to the fields.
     """
-    with noting() as reading:
+    with Reading() as reading:
         read = decode(data, wanted)
         return {} if is_same(value, read) else _Comparison(reading, derived).run((_converted(value, wanted), read, path))
 

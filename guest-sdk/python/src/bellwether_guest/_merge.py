@@ -1,7 +1,7 @@
 """Adds to the result of an update the fields that its reader has ignored, and the stored form of what is unchanged.
 
-Unchanged data keeps its stored bytes, even if an enum reads it through `_missing_` or `__post_init__` assigns it again. A change that
-`__post_init__` makes in place, such as appending to a list, is stored at every update, unless `_fallbacks` refuses it.
+Unchanged data keeps its stored bytes, even if an enum reads it through `_missing_` or `__post_init__` assigns it again. What
+`__post_init__` adds or moves in place is stored. `_fallbacks` refuses an update if it drops or replaces stored data.
 `tests/test_value_rules.py` shows the other rules.
 """
 

@@ -10,17 +10,20 @@ types are checked. Unknown fields are ignored, even with `extra="forbid"`.
 
 from __future__ import annotations
 
+import copy
+import dataclasses
 import enum
 import functools
 import importlib
 import sys
 import typing
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 from . import _models, _reading, _secrets
 from ._classes import CACHED_TYPES, SCALARS, is_same
-from ._errors import InvalidError
+from ._errors import InvalidError, without_data
 from ._types import field_types, is_record, named_classes
 
 _Function = Callable[[Any], Any]
@@ -80,7 +83,8 @@ def model(kind: Any, converter: Callable[[str, Any], _Function], *, takes_input:
         try:
             return functions[name](item)
         except (TypeError, ValueError, InvalidError) as why:
-            raise TypeError(f"field `{name}`: {why}") from why
+            cause = without_data(why)
+            raise TypeError(f"field `{name}`: {cause}") from cause
 
     def convert(given: Any) -> Any:
         found = {"root": given} if is_root else given
@@ -137,6 +141,19 @@ def dataclass(kind: Any) -> _Function:
         return instance
 
     return build
+
+
+def rebuilt(record: Any) -> Any:
+    """What its class makes of a copy of the fields of a model or a dataclass. Nothing if the class has no checks, or refuses them."""
+    kind: Any = type(record)
+    # Any exception, because `__post_init__` can refuse a value in its own way.
+    with suppress(Exception):
+        if _models.is_model(kind):
+            if _has_checks(kind) or kind.__pydantic_post_init__:
+                return _checked(kind, copy.deepcopy({name: vars(record)[name] for name in _models.fields_of(kind)}), {})
+        elif hasattr(kind, "__post_init__") or is_validated_dataclass(kind):
+            return dataclasses.replace(copy.deepcopy(record))
+    return None
 
 
 def _restored_model(kind: Any, values: dict[str, Any], extra: dict[str, Any]) -> Any:
@@ -197,10 +214,10 @@ def _problems(error: Any, wanted: Any) -> str:
 
     def text(problem: Any) -> str:
         path = ".".join(part if part in names else "*" for part in problem["loc"])
-        # pydantic quotes a tag, an offset or the error of a parser. The text of a validator's own exception is its author's.
-        context = problem.get("ctx", {})
-        has_input = "tag" in context or "tz_actual" in context or "reason" in context or isinstance(context.get("error"), str)
-        return (f"field `{path}`: " if path else "") + (problem["type"].replace("_", " ") + " error" if has_input else str(problem["msg"]))
+        # pydantic quotes a tag, an offset, or the error of a parser or of a validator. A validator's custom error has no URL.
+        has_input = "url" not in problem or not {"tag", "tz_actual", "error"}.isdisjoint(problem.get("ctx", ()))
+        kind = problem["type"].removesuffix("_error").replace("_", " ")
+        return (f"field `{path}`: " if path else "") + (f"{kind} error" if has_input else str(problem["msg"]))
 
     return "; ".join(map(text, error.errors()))
 

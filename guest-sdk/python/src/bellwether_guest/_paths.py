@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import repeat
 from types import SimpleNamespace
 from typing import Any
 
@@ -51,9 +52,9 @@ def walk(value: object, parts_of: Callable[[Any], dict[str, Any]] = fields) -> I
         yield part, path
         inner: Iterable[tuple[str, Any]]
         if isinstance(part, dict):
-            inner = (("*", item) for item in (*part, *dict.values(part)) if type(item) not in SCALARS)
+            inner = zip(repeat("*"), (*part, *dict.values(part)))
         elif isinstance(part, (list, tuple, set, frozenset, deque)):
-            inner = (("[]", item) for item in part if type(item) not in SCALARS)
+            inner = zip(repeat("[]"), part)
         else:
             inner = parts_of(part).items()
         for name, item in inner:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import copy
-from collections import Counter, deque
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections import deque
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from typing import Any
 
@@ -15,18 +14,27 @@ _CONTAINERS = (dict, list, tuple, set, deque, bytearray)
 
 
 class Reading:
+    """The notes of the reads within its `with` block. Only updates need them, so other reads do not pay for them."""
+
     def __init__(self) -> None:
         # By the ids of the objects. The first has the keys that a record has ignored, if there are any.
         self.ignored: dict[int, list[object]] = {}
-        # What classes have made of stored fields: the record, the field's name, its stored value, and that of the class.
+        # What classes have made of stored fields: the record, the field's name, the object that the class got, and the one that it left there.
         self.checked: list[tuple[Any, str, Any, Any]] = []
         # Within keys and sets: the members of enums that have a `_missing_`, each with the text of its stored value.
-        self.members = Counter[tuple[Any, str]]()
+        self.members: list[tuple[Any, str]] = []
         self.open_keys = 0
         self._parts: dict[int, Any] = {}
         self._records: dict[int, type] = {}
         # It keeps the objects alive, so that no others get their ids.
         self._noted: list[object] = []
+
+    def __enter__(self) -> Reading:  # noqa: PYI034 - Python 3.10 has no `Self`
+        self._token = current.set(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        current.reset(self._token)
 
     def as_read(self, value: Any) -> Any:
         """A container with the items that it was read with, the fields that a record has read, or else the value itself."""
@@ -46,7 +54,7 @@ class Reading:
 
     def note_member(self, member: object, stored: object) -> None:
         if self.open_keys:
-            self.members[member, repr(stored)] += 1
+            self.members.append((member, repr(stored)))
 
     def note_record(self, value: object, record: type, fields: dict[str, Any], entry: Mapping[Any, Any]) -> None:
         self._parts[id(value)], self._records[id(value)] = fields.copy(), record
@@ -58,23 +66,12 @@ class Reading:
 current: ContextVar[Reading | None] = ContextVar("reading", default=None)
 
 
-@contextmanager
-def noting() -> Iterator[Reading]:
-    """Only updates need the notes, so other reads do not pay for them."""
-    token = current.set(reading := Reading())
-    try:
-        yield reading
-    finally:
-        current.reset(token)
-
-
 def note_checked(record: object, fields: dict[str, Any]) -> None:
     """Call it after a class has checked these stored fields, and before they are restored."""
     if (reading := current.get()) is not None:
         for name, value in fields.items():
-            stored = value if reading.record_of(value) else reading.as_read(value)
-            if (made := getattr(record, name, value)) is not stored:
-                reading.checked.append((record, name, stored, made))
+            if (made := getattr(record, name, value)) is not value or type(value) not in SCALARS:
+                reading.checked.append((record, name, value, made))
 
 
 def as_key(convert: Callable[[Any], Any]) -> Callable[[Any], Any]:

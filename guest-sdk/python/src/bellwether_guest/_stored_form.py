@@ -8,7 +8,7 @@ import functools
 import itertools
 import typing
 from collections import deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, timezone
 from operator import is_
@@ -22,7 +22,7 @@ from ._errors import DecodeError, EncodeError, Error
 from ._foreign import TYPESCRIPT
 from ._items import ARRAY, BYTES, MAP, SET_TAG, TAG, TEXT, Array, Container, Map, Member, array_of, head, major_of, map_of, parse
 from ._merge import Merge, Path
-from ._reading import Reading, noting
+from ._reading import Reading
 from ._types import field_types, read_fields
 from ._values import EXACT, decode, encode, encode_exact
 
@@ -61,16 +61,18 @@ class StoredForm:
                 return
         self._take_apart(value, reading)
 
-    def changed_to(self, value: object) -> bytes | None:
-        """The entry with the changes that lead to `value`, unless no merge is needed or possible. The caller has to read it back."""
+    def changed_to(self, value: object, encode_plain: Callable[[], tuple[bytes, set[type]]]) -> bytes | None:
+        """The entry with the changes that lead to `value`, unless no merge is needed or possible. The caller has to read it back.
+
+        `encode_plain` gives the plain form of `value`, and the classes of its parts.
+        """
         if self._classes is not None and self._is_typed:
-            classes: set[type] = set()
             with suppress(EncodeError):
-                plain = encode(value, classes=classes)
+                plain, classes = encode_plain()
                 if all(_has_one_form(kind) or kind in self._classes for kind in classes):
                     return plain
             # The other classes take their form from the stored items. The function may have changed the first reading.
-            with noting() as reading, suppress(DecodeError):
+            with Reading() as reading, suppress(DecodeError):
                 self._take_apart(decode(self._data, self._wanted), reading)
         if self._read is None:
             return None
@@ -245,6 +247,7 @@ def _field_keys(kind: type) -> dict[str, bytes] | None:
     return {name: encode_text(name) for name in field_names(kind)} if can_build(kind) and dataclasses.is_dataclass(kind) else None
 
 
+@functools.lru_cache(CACHED_TYPES)
 def _has_one_form(kind: type) -> bool:
     """Whether the class is written in the same way in the place of any stored item."""
     return _field_keys(kind) is not None or kind in SCALARS or kind in (list, tuple, dict) or issubclass(kind, enum.Enum) or _models.is_model(kind)

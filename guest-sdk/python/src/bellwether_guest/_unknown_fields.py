@@ -9,7 +9,7 @@ from typing import Any
 
 from ._classes import hidden_attributes
 from ._paths import step, walk
-from ._reading import Reading, noting
+from ._reading import Reading
 from ._values import decode, is_exact
 
 # An unknown field: the id of its record, the record's class with the field's key, and its path.
@@ -33,7 +33,7 @@ class UnknownFields:
         parts = {id(part): part for part, _ in walk(result)}
         if all(at in merged and (at in placed or at not in parts) for at, *_ in self._fields):
             return
-        with noting() as reading:
+        with Reading() as reading:
             value = decode(data, wanted)
         now = [*_ignored(value, reading), *(_attributes(value) if is_exact(data) else ())]
         kept, before = (Counter(field for _, field, _ in fields) for fields in (now, self._fields))

@@ -37,10 +37,10 @@ from ._classes import (
 from ._converters import Source, convert
 from ._decoder import loads
 from ._encoder import dumps
-from ._errors import DecodeError, EncodeError, InvalidError
+from ._errors import DecodeError, EncodeError, InvalidError, without_data
 from ._foreign import TYPESCRIPT, load_typescript
 from ._models import Unset
-from ._rivals import Ambiguous, is_own_class
+from ._rivals import Ambiguous
 from ._types import choices, field_types, label, named_classes
 
 # The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
@@ -202,7 +202,7 @@ def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool
 def encode_computed(value: object, wanted: Any, classes: set[type] | None = None) -> tuple[bytes, Any]:
     """The bytes to store, and what each hit will return. That is the same as `value`, after the conversions that the type asks for.
 
-    `classes` is that of `encode`. Raises `EncodeError` or `DecodeError` if there are no such bytes, and `InvalidError` if only a type is missing.
+    `classes` is that of `encode`. Raises `EncodeError` or `DecodeError` if there are no such bytes.
     """
     convert_once = functools.cache(lambda: converted(value, wanted))
 
@@ -211,7 +211,6 @@ def encode_computed(value: object, wanted: Any, classes: set[type] | None = None
 
     plain: bytes | None = None
     models: list[object] = []
-    classes = set() if classes is None else classes
     with suppress(EncodeError):
         plain = encode(value, models=models, classes=classes)
         if not models and (found := read_back([plain], wanted, is_right, as_hit=True)):
@@ -231,16 +230,10 @@ def encode_computed(value: object, wanted: Any, classes: set[type] | None = None
     try:
         read = decode(exact, wanted)
     except DecodeError as error:
-        if not isinstance(cause := error.__cause__, UnnamedClass):
+        if wanted is Any or not isinstance(cause := error.__cause__, UnnamedClass):
             raise
-        if wanted is not Any:
-            remedy = "add it to the annotation of its field or of the function's result, or give `type=` that class too"
-            raise DecodeError(f"the type {label(wanted)} does not name the class {cause.name}: {remedy}") from cause
-        # A model or a named tuple often comes from a library, whose caller names no type. It is returned with a warning instead.
-        is_own = any(not issubclass(kind, (tuple, int, str)) and is_own_class(kind) for kind in classes)
-        if plain is not None and not models and is_own:
-            raise InvalidError(f"the computed value cannot be stored: {cause}") from None
-        raise
+        remedy = "add it to the annotation of its field or of the function's result, or give `type=` that class too"
+        raise DecodeError(f"the type {label(wanted)} does not name the class {cause.name}: {remedy}") from cause
     if not is_same(read, expected):
         raise EncodeError(f"a value of type {type(value).__name__} would come back changed: convert it to a dictionary or a dataclass")
     return exact, read
@@ -339,6 +332,7 @@ def _checked(read: Callable[[], Any], wanted: Any) -> Any:
         if isinstance(why, (cbor2.CBORDecodeError, UnicodeDecodeError)):
             # Its own text can have a part of the value.
             why = ValueError(f"it has an item that CBOR does not allow, or that Python cannot hold ({type(why).__name__})")
+        why = without_data(why)
         raise DecodeError(f"the entry's value {problem}: {why}") from why
 
 

@@ -331,8 +331,14 @@ def set_in_a_pattern_can_be_empty_or_reversed(_):
 
 
 @case
-def dataclass_without_a_type_is_refused(_):
-    assert "give `type=`" in fails(InvalidError, cache.get_or_compute, "a", lambda: [ORDER])
+def dataclass_without_a_type_is_returned_and_not_stored(_):
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        assert cache.get_or_compute("a", lambda: [ORDER]) == [ORDER]
+        assert cache.get_or_compute_many(["b", "c"], lambda _: [ORDER, 1]) == [ORDER, 1]
+        assert cache.cached()(lambda: ORDER)() == ORDER
+    assert ["give `type=`" in str(warning.message) for warning in caught] == [True] * 3
+    assert cache.get_many(list("abc")) == [None, None, 1]
     assert cache.get_or_compute("a", lambda: ORDER, type=Order) == cache.get_or_compute("a", never, type=Order) == ORDER
 
 
@@ -592,7 +598,7 @@ def lock_is_handed_over_once(_):
 def readers_share_a_lock_and_a_writer_does_not(_):
     book = RwLock("door")
     with book.read(), book.try_read():
-        assert book.is_locked() and book.try_write() is None and not door.is_locked()
+        assert book.is_locked() and book.try_write() is None and door.is_locked()
     with book.write():
         assert book.try_read() is None
     assert not book.is_locked()
@@ -607,6 +613,17 @@ def semaphore_has_its_number_of_permits(_):
         with seats.acquire():
             assert (seats.available(), seats.try_acquire()) == (0, None)
         assert seats.available() == 1
+
+
+@case
+def name_is_held_by_one_type_at_a_time(_):
+    plain, book, seats = Lock("hall"), RwLock("hall"), Semaphore("hall", 2)
+    with plain.acquire():
+        assert (book.try_read(), seats.try_acquire(), seats.available()) == (None, None, 0)
+    with book.read():
+        assert (plain.try_acquire(), seats.try_acquire(), plain.is_locked()) == (None, None, True)
+    with seats.acquire():
+        assert (book.try_read(), MultiLock(["hall", "stage"]).try_acquire()) == (None, None)
 
 
 @case
