@@ -46,7 +46,9 @@ async fn hours(State(plugin): State<Plugin<Desk>>) -> (StatusCode, String) {
 }
 
 async fn take(State(plugin): State<Plugin<Desk>>, Path(queue): Path<String>) -> (StatusCode, String) {
-    reply(bellwether::call!(plugin, call_take(&queue)).await)
+    // axum drops a handler whose client leaves. A call that changes something gets a task, so that it never stops halfway.
+    let call = tokio::spawn(async move { bellwether::call!(plugin, call_take(&queue)).await });
+    call.await.map_or_else(|why| (StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n")), reply)
 }
 
 fn reply(result: Result<Result<impl Display, String>, GuestError>) -> (StatusCode, String) {

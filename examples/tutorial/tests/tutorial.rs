@@ -4,7 +4,8 @@
 #![cfg(unix)]
 
 use std::collections::hash_map::{Entry, HashMap};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Shutdown, TcpStream};
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -16,7 +17,8 @@ use std::{env, fs, iter, thread};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bellwether_tests::component::{component, target};
 use bellwether_tests::process::{directory, free_port};
-use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::wait::{BEFORE_TIMEOUTS, PATIENCE, until, with_limit};
+use bellwether_tests::{Server, ServerOptions};
 
 #[allow(dead_code, reason = "this test reads one page")]
 #[path = "../../../tests/docs/src/markdown.rs"]
@@ -61,6 +63,30 @@ fn docs_tutorial_shows_what_its_commands_print() -> Result<()> {
     }
     ensure!(terminals.len() == 3, "the page has three terminals");
     Ok(())
+}
+
+#[test]
+fn docs_tutorial_call_goes_on_when_its_client_leaves() -> Result<()> {
+    let (folder, redis, port) = (directory()?, Server::start()?, free_port()?);
+    let _replica = Server::start_with(ServerOptions::following(redis.port()))?;
+    until("the replica", || Ok(redis.command::<String>(&["INFO"])?.contains("state=online").then_some(())))?;
+    install(&folder)?;
+    let mut terminal = Terminal::open(&folder)?;
+    terminal.start(&format!("BELLWETHER_STORE={} desks 127.0.0.1:{port}", redis.url()), 1)?;
+    let warm = format!("curl -X POST 127.0.0.1:{port}/bakery/take/warm --silent --fail --retry 40 --retry-delay 1");
+    ensure!(terminal.run(&warm)? == "1");
+
+    // The call waits at its first write, until the service has closed the connection of its client.
+    redis.command::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"])?;
+    let mut client = TcpStream::connect(("127.0.0.1", port))?;
+    client.write_all(b"POST /bakery/take/pickup HTTP/1.1\r\nhost: desks\r\n\r\n")?;
+    until("the call to begin", || Ok((redis.info("blocked_clients")? > 0).then_some(())))?;
+    client.shutdown(Shutdown::Write)?;
+    ensure!(client.read_to_end(&mut Vec::new())? == 0, "the service has answered");
+    redis.command::<()>(&["CLIENT", "UNPAUSE"])?;
+
+    let is_taken = || Ok(redis.command::<bool>(&["EXISTS", "tenant:bakery:cache:last:pickup"])?.then_some(()));
+    with_limit(BEFORE_TIMEOUTS, || until("the call to take its number", is_taken))
 }
 
 #[test]
