@@ -18,8 +18,8 @@ const SDKS: [(&str, &str, &[&str]); 3] = [
 /// The crates of the SDK for Rust. The tests of a guest run on the library.
 const CRATES: [&str; 3] = ["guest-sdk", "host", "host/cbor"];
 
-/// The modules of the library that no guest reaches: those for operators, and those that open a store.
-const UNREACHED: [&str; 5] = ["inventory", "conversion", "refused_path", "address", "open"];
+/// The modules of the library that no guest reaches: those for operators, those that open a store, and the handles of native locks.
+const UNREACHED: [&str; 6] = ["inventory", "conversion", "refused_path", "address", "open", "handle"];
 
 /// What tools leave behind.
 const LEFT_OUT: [&str; 2] = ["__pycache__", "node_modules"];

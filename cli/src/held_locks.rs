@@ -1,9 +1,12 @@
 //! `bellwether locks`: lists the locks that are held, and breaks one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::clock::millis;
-use bellwether::lock::{BreakOutcome, HeldLock, Holder, HolderAccess, HolderInfo, LockType, Locks};
+use bellwether::error::{Unavailable, UnavailableReason};
+use bellwether::lock::{BreakOutcome, Confirmation, HeldLock, Holder, HolderAccess, HolderInfo, LockType, Locks};
+use bellwether::store::Store;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
@@ -16,7 +19,7 @@ use crate::{output, prompt, time};
 /// There is a row for each holder of a lock under the prefix: the lock's name and type; the holder's label (see `bellwether lock --holder`)
 /// and, in brackets, its fingerprint; whether it holds the whole lock, reads, writes, or has a permit; its fence; the time left of its
 /// lease; how many places in the lock's queue are taken; and how long the holder has had the lock. A lock that only another program
-/// holds is listed if a bellwether client has used it within five minutes.
+/// holds is listed if a bellwether client has used it within five minutes. A note says how the replicas of each primary confirm locks.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -29,7 +32,8 @@ pub(crate) struct Options {
     command: Option<Action>,
 
     /// Prints an object with `locks`, a list of objects that each have a list of `holders`. `lease_ms` is null without a lease,
-    /// `holder` for another program, and `held_ms` if it is not known.
+    /// `holder` for another program, and `held_ms` if it is not known. `confirmation` has wait, direct, no-replica or impossible
+    /// for each primary.
     #[arg(long)]
     json: bool,
 }
@@ -58,7 +62,7 @@ struct Break {
     /// The lock's name, without the prefix.
     name: String,
 
-    /// The type of the lock. Needed only if locks of several types are held under this name; they are independent of each other.
+    /// The type of the lock. Needed only if another program has taken the name while a lock of another type held it.
     #[arg(long = "type", value_name = "TYPE")]
     lock_type: Option<TypeArgument>,
 
@@ -105,18 +109,24 @@ pub(crate) async fn locks(settings: &Settings, options: &Options) -> Result<u8, 
     }
 }
 
+/// Warns if the store refuses locks, because it may evict them. A store that cannot tell is no failure.
+pub(crate) async fn warn_of_refusals(store: Arc<dyn Store>) {
+    if let Ok(Some(policy)) = store.eviction_of_locks().await {
+        output::warn(&Unavailable { store: store.address().to_owned(), why: UnavailableReason::EvictsLocks(policy) }.to_string());
+    }
+}
+
 async fn list(settings: &Settings, as_json: bool) -> Result<u8, Failure> {
     let runtime = settings.shared_locks().await?;
     let held = runtime.locks().held_locks().await?;
-    // A store that cannot answer this has answered the request for the locks, so they are listed anyway.
-    if let Ok(Some(policy)) = runtime.lock_store().eviction_of_locks().await {
-        output::note(&format!(
-            "the server may delete locks that are held when its memory is full (maxmemory-policy is {policy}): set it to noeviction, or give locks \
-             a server of their own"
-        ));
+    warn_of_refusals(runtime.lock_store()).await;
+    let confirmations = runtime.locks().confirmations().await.unwrap_or_default();
+    if !as_json {
+        confirmations.iter().filter_map(|(server, way)| confirmation_note(server, *way)).for_each(|note| output::note(&note));
     }
     if as_json {
-        output::json(&json!({ "locks": held.iter().map(object).collect::<Vec<_>>() }))?;
+        let ways: serde_json::Map<_, _> = confirmations.into_iter().map(|(server, way)| (server, way.as_str().into())).collect();
+        output::json(&json!({ "locks": held.iter().map(object).collect::<Vec<_>>(), "confirmation": ways }))?;
     } else if held.is_empty() {
         if output::is_terminal() {
             output::note("no lock is held");
@@ -126,6 +136,18 @@ async fn list(settings: &Settings, as_json: bool) -> Result<u8, Failure> {
         output::table(&std::iter::once(TITLES.map(str::to_owned)).chain(rows).collect::<Vec<_>>())?;
     }
     Ok(0)
+}
+
+/// A server without replicas is the usual case, and is mentioned only on a terminal.
+fn confirmation_note(server: &str, way: Confirmation) -> Option<String> {
+    let what = match way {
+        Confirmation::Wait => "its replicas confirm locks by WAIT",
+        Confirmation::Direct => "its replicas confirm locks directly, because WAIT is refused",
+        Confirmation::NoReplica if output::is_terminal() => "no replica is in service, so none confirms locks",
+        Confirmation::NoReplica => return None,
+        _ => "no replica can confirm locks, so a failover can lose them: allow INFO and WAIT, and connect without a proxy",
+    };
+    Some(format!("{server}: {what}"))
 }
 
 /// The titles of the columns of a [`Row`].

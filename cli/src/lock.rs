@@ -18,10 +18,12 @@ use crate::{output, time};
 pub(crate) mod child;
 mod descendants;
 mod enclosing_locks;
+pub(crate) mod guardian;
 mod job_control;
 mod run_command;
 pub(crate) mod signal_relay;
 pub(crate) mod target;
+mod timetable;
 pub(crate) mod wait;
 
 /// Runs a command while holding a lock.
@@ -34,19 +36,18 @@ pub(crate) mod wait;
 ///
 /// The lock is the plain lock of that name, which guests and other programs take too. With --shared, several commands hold it together,
 /// and exclude those without --shared, as with `flock -s`. Another program that holds the plain lock keeps new --shared holders out, but
-/// does not notice the ones there are. The permits of a name are independent of its lock.
+/// does not notice the ones there are. Holders of --permits exclude both.
 ///
-/// If the lock is lost while the command runs, for example because the store was unavailable for longer than the lease, the
-/// command gets SIGTERM, after --grace SIGKILL, and the exit status is 79. Processes that the command started get the same
-/// signals, unless they have a process group of their own. The next holder
-/// can start during the grace, unless you give --within-lease.
+/// If renewals fail, the command is ended before the lease runs out: it gets SIGTERM, after --grace SIGKILL, and the exit status is 79.
+/// The same happens when the lock turns out to be lost. Processes that the command started get the same signals, unless they have a
+/// process group of their own.
 ///
 /// If the command succeeds but the store does not confirm the release, the exit status is 69: the lock may stay held until its lease
 /// ends, and standard error says why.
 ///
 /// SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM and SIGWINCH are passed on to the command, unless their sender sent them to
-/// the command too. Signals that were ignored when this program started, for example by nohup, are ignored by both. SIGKILL cannot be
-/// passed on: the command then runs on, and no longer holds the lock once the lease has ended.
+/// the command too. Signals that were ignored when this program started, for example by nohup, are ignored by both. If this program is
+/// killed, also by SIGKILL, the command is ended as after a loss.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
@@ -58,7 +59,7 @@ pub(crate) struct Options {
     others: Vec<String>,
 
     /// Shares the lock with other commands that give this option too.
-    #[arg(short, long, conflicts_with_all = ["exclusive", "permits", "others", "quorum"])]
+    #[arg(short, long, conflicts_with_all = ["exclusive", "permits", "others"])]
     shared: bool,
 
     /// Holds the lock alone. This is the default.
@@ -66,7 +67,7 @@ pub(crate) struct Options {
     exclusive: bool,
 
     /// Runs at most this many commands at once: takes one of N permits instead of the lock. Give the same number everywhere.
-    #[arg(long, value_name = "N", conflicts_with_all = ["others", "quorum"])]
+    #[arg(long, value_name = "N", conflicts_with = "others")]
     permits: Option<NonZeroU32>,
 
     /// How long the lock stays held if this program dies.
@@ -78,8 +79,9 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true, conflicts_with_all = ["shared", "permits", "others"])]
     at_least: Option<Duration>,
 
-    /// Counts the lock as acquired once this many replicas have it: majority, all, or a number from 1. Without a value, the
-    /// configuration decides. The lock survives a failover if the promoted replica is one of those.
+    /// How many replicas have to confirm the lock: off, one, majority, all, or a number from 1. By default one, if any is in service.
+    /// Beyond off and one, a plain lock is a quorum lock, which is never granted without replicas. Without a value, that takes the
+    /// majority, or the configuration's stricter quorum.
     #[allow(clippy::option_option, reason = "how clap says that a flag is absent, is there alone, or has a value")]
     #[arg(long, value_name = "REPLICAS", num_args = 0..=1, require_equals = true, value_parser = quorum)]
     quorum: Option<Option<Quorum>>,
@@ -87,15 +89,13 @@ pub(crate) struct Options {
     #[command(flatten)]
     wait: WaitOptions,
 
-    /// If the lock is lost, how long the command has between SIGTERM and SIGKILL. By default 5s, and with --within-lease at most a
-    /// third of the lease.
-    #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
-    grace: Option<Duration>,
+    /// How long the command has between SIGTERM and SIGKILL. If the lease is running out, it has at most a third of the lease.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = time::parse, allow_hyphen_values = true)]
+    grace: Duration,
 
-    /// If renewals fail, ends the command before the lease runs out, so that it does not run beside the next holder. It gets SIGKILL
-    /// when a twentieth of the lease is left, and SIGTERM --grace before that.
-    #[arg(long)]
-    within_lease: bool,
+    /// Changes nothing: the command always ends within the lease.
+    #[arg(long = "within-lease", hide = true)]
+    _within_lease: bool,
 
     /// The holder's label in `bellwether locks`: a word of at most 64 characters. The default is HOST:PID of this program.
     #[arg(long, value_name = "LABEL", value_parser = label)]
@@ -112,17 +112,16 @@ pub(crate) struct Options {
 impl Options {
     /// The library's options for the lock, with this lease.
     fn lock(&self, lease: Duration) -> LockOptions {
-        let kind = if self.quorum.is_some() { Kind::Quorum } else { Kind::Simple };
-        LockOptions { kind, ..options_with_lease(lease) }
+        LockOptions { kind: self.kind(), ..options_with_lease(lease) }
     }
 
-    fn grace(&self) -> Duration {
-        self.grace.unwrap_or(self.max_grace().min(GRACE))
-    }
-
-    /// A renewal is due after a third of the lease, and needs time to succeed before the grace begins.
-    fn max_grace(&self) -> Duration {
-        if self.within_lease { self.lease / 3 } else { Duration::MAX }
+    /// Only a plain lock can be of kind quorum. Other types take a quorum that is named as an ordinary lock does.
+    fn kind(&self) -> Kind {
+        match self.quorum {
+            None | Some(Some(Quorum::Off | Quorum::One)) => Kind::Simple,
+            Some(Some(_)) if self.shared || self.permits.is_some() || !self.others.is_empty() => Kind::Simple,
+            Some(_) => Kind::Quorum,
+        }
     }
 
     fn mode(&self) -> Mode {
@@ -144,11 +143,14 @@ pub(crate) fn options_with_lease(lease: Duration) -> LockOptions {
 
 fn quorum(text: &str) -> Result<Quorum, String> {
     match text {
+        "off" => Ok(Quorum::Off),
+        "one" => Ok(Quorum::One),
         "majority" => Ok(Quorum::Majority),
         "all" => Ok(Quorum::All),
-        number => {
-            number.parse().map(Quorum::AtLeast).map_err(|_| "write majority, all, or a number of replicas from 1".to_owned())
-        }
+        number => number
+            .parse()
+            .map(Quorum::AtLeast)
+            .map_err(|_| "write off, one, majority, all, or a number of replicas from 1".to_owned()),
     }
 }
 
@@ -157,7 +159,6 @@ Examples:
   bellwether lock nightly -- ./backup.sh --full
   bellwether lock deploy --no-wait -E 0 -- ./deploy.sh     does nothing if another runs it
   bellwether lock mail -n -E 0 --at-least 30s -- ./send    runs once if all machines start it
-  bellwether lock import --within-lease -- ./import.sh     ends in time if the store is cut off
   bellwether lock data --shared -- ./report.sh             together with other readers, not with writers
   bellwether lock encoder --permits 4 -- ./encode.sh       four at a time
   bellwether lock stock --and till -- ./count.sh           both locks, or none
@@ -168,8 +169,6 @@ To hold a lock across several commands, use `bellwether acquire`, `extend` and `
 
 /// The pause between attempts is at least a millisecond, and has to be shorter than the lease.
 const MIN_LEASE: Duration = Duration::from_millis(2);
-
-const GRACE: Duration = Duration::from_secs(5);
 
 /// Reads a lease.
 pub(crate) fn lease(text: &str) -> Result<Duration, String> {
@@ -187,11 +186,6 @@ pub(crate) fn label(text: &str) -> Result<Holder, String> {
 
 /// Runs the command.
 pub(crate) async fn lock(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    if options.grace() > options.max_grace() {
-        return Err(Failure::usage(
-            "--within-lease needs a lease of at least three times --grace: raise --lease, or lower --grace",
-        ));
-    }
     let mut signals = Signals::listen()?;
     options.metrics.serve()?;
     let mut locks = tokio::select! {
@@ -213,10 +207,7 @@ pub(crate) async fn lock(settings: &Settings, options: &Options) -> Result<u8, F
     };
     let status = match outcome {
         Ok(Ok(Some(hold))) => return run_command::run(hold, &locks, options, &mut signals).await,
-        Ok(Ok(None)) => {
-            let or = if options.quorum.is_some() { ", or too few replicas have it" } else { "" };
-            wait::timed_out(&target, &options.wait, or).await
-        }
+        Ok(Ok(None)) => wait::timed_out(&target, &options.wait).await,
         Ok(Err(failure)) => Err(failure),
         Err(interrupted) => Ok(interrupted),
     };

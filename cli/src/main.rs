@@ -60,7 +60,9 @@ mod world;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(done) = lock::signal_relay::run_witness().or_else(bellwether::runtime::compiler_process) {
+    if let Some(done) =
+        lock::signal_relay::run_witness().or_else(lock::guardian::run_guardian).or_else(bellwether::runtime::compiler_process)
+    {
         return done;
     }
     let cli = Cli::of_process();

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bellwether::config::ConfiguredGuest;
 use bellwether::oci::Reference;
@@ -54,9 +54,9 @@ pub(crate) struct Options {
     #[command(flatten)]
     rights: Rights,
 
-    /// Ends the guest if it runs longer than this.
-    #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero, allow_hyphen_values = true)]
-    timeout: Option<Duration>,
+    /// Ends the guest if it runs longer than this. `none` removes the `deadline` of the configuration.
+    #[arg(long, value_name = "TIME", value_parser = time::parse_deadline, allow_hyphen_values = true)]
+    timeout: Option<time::Deadline>,
 
     /// Shows where a guest was when it is stopped or refused. That slows its calls of the host.
     #[arg(long, overrides_with = "explain")]
@@ -183,9 +183,9 @@ async fn repeat(guest: &Guest, run: &GuestRun, times: NonZeroU32) -> Result<u8, 
 }
 
 /// The policy of the configuration, extended by the options.
-pub(crate) fn policy(policy: GuestPolicy, rights: &Rights, timeout: Option<Duration>) -> GuestPolicy {
+pub(crate) fn policy(policy: GuestPolicy, rights: &Rights, timeout: Option<time::Deadline>) -> GuestPolicy {
     let limits = policy.get_call_limits();
-    rights.extend(policy).call_limits(timeout.map_or(limits, |timeout| limits.deadline(timeout)))
+    rights.extend(policy).call_limits(timeout.map_or(limits, |timeout| limits.deadline(timeout.0)))
 }
 
 /// Reads a number of runs.

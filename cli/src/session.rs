@@ -15,10 +15,16 @@ pub(crate) fn terminal() -> Option<File> {
 
 /// Whether this program is known to be in the foreground of the terminal.
 pub(crate) fn is_in_foreground(terminal: &File) -> bool {
-    // SAFETY: the functions take no pointers and change nothing. The file keeps its descriptor open.
-    let (foreground, own) = unsafe { (libc::tcgetpgrp(terminal.as_raw_fd()), libc::getpgrp()) };
+    // SAFETY: the function takes no pointer and changes nothing. The file keeps its descriptor open.
+    let (foreground, own) = (unsafe { libc::tcgetpgrp(terminal.as_raw_fd()) }, group());
     // Two groups outside the namespace are both 0, and need not be the same.
     own > 0 && own == foreground
+}
+
+/// This program's process group.
+pub(crate) fn group() -> i32 {
+    // SAFETY: the function takes no pointer and changes nothing.
+    unsafe { libc::getpgrp() }
 }
 
 /// Whether this program is the leader of its session.

@@ -27,9 +27,10 @@ pub(crate) const PROBE: &str = "probe";
 const EVERYWHERE: &str = "Options of every command";
 
 /// The options of [`Settings`] that can come from the environment, with their variables.
-pub(crate) const VARIABLES: [(&str, &str); 8] = [
+pub(crate) const VARIABLES: [(&str, &str); 9] = [
     ("lock_store", "BELLWETHER_LOCK_STORE"),
     ("lock_password_file", "BELLWETHER_LOCK_PASSWORD_FILE"),
+    ("allow_lock_eviction", "BELLWETHER_ALLOW_LOCK_EVICTION"),
     ("store", "BELLWETHER_STORE"),
     ("password_file", "BELLWETHER_PASSWORD_FILE"),
     ("prefix", PREFIX),
@@ -64,6 +65,11 @@ pub(crate) struct Settings {
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "BELLWETHER_LOCK_PASSWORD_FILE")]
     #[arg(hide_short_help = true)]
     lock_password_file: Option<PathBuf>,
+
+    /// Grants locks on a server that may delete them when its memory is full. A second caller can then get a lock that is held.
+    #[arg(long, global = true, help_heading = EVERYWHERE, env = "BELLWETHER_ALLOW_LOCK_EVICTION")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), hide_short_help = true)]
+    allow_lock_eviction: bool,
 
     /// The prefix of all names in the store. Overrides the configuration.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "TEXT", env = PREFIX)]
@@ -390,14 +396,20 @@ impl Settings {
 
     fn store(&self, config: Option<&Config>) -> Result<StoreBuilder, Failure> {
         let store = config.map_or_else(|| Ok(StoreBuilder::new(self.store.as_deref().unwrap_or("memory:"))), Config::store)?;
-        with_password(store, self.password_file.as_deref(), PASSWORD, "--password-file")
+        with_password(self.with_lock_eviction(store), self.password_file.as_deref(), PASSWORD, "--password-file")
     }
 
     fn lock_store(&self, config: Option<&Config>) -> Result<Option<StoreBuilder>, Failure> {
         let store = config.map_or_else(|| Ok(self.lock_store.as_deref().map(StoreBuilder::new)), Config::lock_store)?;
         store
+            .map(|store| self.with_lock_eviction(store))
             .map(|store| with_password(store, self.lock_password_file.as_deref(), LOCK_PASSWORD, "--lock-password-file"))
             .transpose()
+    }
+
+    /// Applies `--allow-lock-eviction`. Without it, the configuration decides.
+    fn with_lock_eviction(&self, store: StoreBuilder) -> StoreBuilder {
+        if self.allow_lock_eviction { store.allow_lock_eviction(true) } else { store }
     }
 
     /// It has no stores, because each command decides which ones it needs, and whether they have to be up.

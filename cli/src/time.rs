@@ -28,9 +28,22 @@ pub(crate) fn parse_with_unit(text: &str) -> Result<Duration, String> {
 /// As [`parse_with_unit`].
 pub(crate) fn parse_nonzero(text: &str) -> Result<Duration, String> {
     match parse_with_unit(text)? {
-        Duration::ZERO => Err("the time is zero: give at least 1ms, or leave the option out".into()),
+        Duration::ZERO => Err("the time is zero: give at least 1ms".into()),
         time => Ok(time),
     }
+}
+
+/// How long a call may take. `None`: without a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Deadline(pub(crate) Option<Duration>);
+
+/// Reads a time that is not zero, or `none`, like `deadline` in the configuration.
+///
+/// # Errors
+/// As [`parse_with_unit`].
+pub(crate) fn parse_deadline(text: &str) -> Result<Deadline, String> {
+    let time = (text != "none").then(|| parse_nonzero(text)).transpose();
+    time.map(Deadline).map_err(|why| format!("{why}; `none` removes the limit"))
 }
 
 pub(crate) fn micros(time: Duration) -> f64 {

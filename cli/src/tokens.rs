@@ -121,7 +121,7 @@ pub(crate) async fn acquire(settings: &Settings, options: &Acquire) -> Result<u8
                 Some(guard) => hand_over_or_release(guard, file, &locks.lock(&options.name).options(lock_options(options.lease))).await,
                 None => Ok(0),
             },
-            Ok(None) => wait::timed_out(&target, &options.wait, "").await,
+            Ok(None) => wait::timed_out(&target, &options.wait).await,
             Err(why) => Err(why),
         },
         signal = signals.next() => Ok(signals::exit_status(signal.as_raw())),

@@ -35,7 +35,7 @@ tests:
           - exp_labels: { instance: bad, severity: warning }
             exp_annotations:
               summary: "bad keeps failing to renew leases."
-              description: "Its locks may be lost soon. Check the latency of the store, and the replicas for quorum locks."
+              description: "Its locks may be lost soon. Check the latency of the store, and its replicas."
 
   - name: waits for locks have to last
     interval: 1m

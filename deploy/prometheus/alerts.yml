@@ -35,7 +35,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps failing to renew leases."
-          description: "Its locks may be lost soon. Check the latency of the store, and the replicas for quorum locks."
+          description: "Its locks may be lost soon. Check the latency of the store, and its replicas."
 
       - alert: BellwetherLockWaitHangs
         expr: sum without (kind, type) (bellwether_lock_long_waits) > 0

@@ -113,7 +113,8 @@ const WITH_DIGESTS: u8 = 4;
 const ENCRYPTED: u8 = 5;
 
 /// Stands for the time of a computation whose value has the default expiry, which an update removes. Such a value is never due, and
-/// only the time of a value that becomes due is ever used.
+/// only the time of a value that becomes due is ever used. 0.1.4 leaves this mark when it gives a value a due time. That expiry is a
+/// chosen one, so the mark then means nothing.
 pub const DEFAULT_EXPIRY: u32 = u32::MAX;
 
 /// The size of the header in version 1.

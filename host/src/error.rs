@@ -77,7 +77,7 @@ from_causes!(
 
 impl Error {
     /// Whether the call is worth retrying after a pause: the store cannot be reached, is slow or fails over, a value could not be computed
-    /// a moment ago, or all instances of a stage are busy.
+    /// a moment ago, a lock is overloaded, or all instances of a stage are busy.
     ///
     /// False for errors that stay until somebody acts. A full store ([`Limit::StoreFull`]) is one of them: it needs more memory.
     ///
@@ -101,7 +101,8 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Unavailable(unavailable) => unavailable.is_transient(),
-            Self::Stage(StageError { why: StageFault::Busy { .. } | StageFault::NoRoom(_), .. }) => true,
+            Self::Stage(StageError { why: StageFault::Busy { .. } | StageFault::NoRoom(_), .. })
+            | Self::Limit(Limit::Overloaded { .. }) => true,
             _ => false,
         }
     }
@@ -219,6 +220,12 @@ pub enum Limit {
         /// The server's own text.
         why: String,
     },
+    /// More calls want a lock than it can serve, and this one would get it too late for its deadline.
+    #[error("the lock {lock:?} is overloaded, and this call would get it too late: try again later, or hold it for less time")]
+    Overloaded {
+        /// The lock's name.
+        lock: String,
+    },
     /// A quota of a tenant is spent.
     #[error(transparent)]
     Quota(Box<SpentQuota>),
@@ -302,6 +309,19 @@ pub enum UnavailableReason {
     /// Too few replicas confirmed the lock, or its extension, in time.
     #[error("has no quorum: too few of its replicas confirmed the lock in time")]
     NoQuorum,
+    /// The same for an ordinary lock. The text names the replicas.
+    #[error(
+        "got no confirmation of the lock from enough replicas, so a failover could lose it ({0}): repair or stop them, or accept that \
+         risk with quorum = \"off\" in [lock]"
+    )]
+    Unconfirmed(String),
+    /// The server has a memory limit and this `maxmemory-policy`, so a second caller could get a lock that is held.
+    #[error(
+        "may delete locks that are held when its memory is full (maxmemory-policy is {0}), so locks are refused: set that to \
+         noeviction, give locks a server of their own with `lock_store` (--lock-store), or accept the risk with \
+         `allow_lock_eviction` (--allow-lock-eviction)"
+    )]
+    EvictsLocks(String),
     /// No connection can ever be made like this: the server's certificate is not trusted, its name cannot be a host name, or a cluster
     /// sends its clients to addresses that cannot be reached.
     #[error("cannot be used like this: {0}")]
@@ -364,13 +384,14 @@ impl UnavailableReason {
             | Self::TimedOut(_)
             | Self::Disconnected(_)
             | Self::NoQuorum
+            | Self::Unconfirmed(_)
             | Self::ReadOnly
             | Self::NoValue(_)
             | Self::NotWritten(_)
             | Self::DeletionPending
             | Self::Contended { .. }
             | Self::Passing(_) => true,
-            Self::Unusable(_) | Self::Refused(_) | Self::Forbidden(_) | Self::Failed(_) => false,
+            Self::Unusable(_) | Self::Refused(_) | Self::Forbidden(_) | Self::Failed(_) | Self::EvictsLocks(_) => false,
             Self::Repeated(why) => why.is_transient(),
             #[cfg(feature = "component")]
             Self::Registry(error) => error.why.is_transient(),

@@ -3,8 +3,8 @@
 //! With the platform's prefix `P`:
 //!
 //! - The lock `n` has the key `Pn`, so that it excludes other programs that lock this key, and they exclude it.
-//! - The read-write lock `n` and the semaphore `n` are independent of the lock `n`. They have keys of their own in the same cluster slot:
-//!   `{Pn}:bellwether:rw` and `{Pn}:bellwether:permits`.
+//! - The read-write lock `n` and the semaphore `n` have keys of their own in the same cluster slot: `{Pn}:bellwether:rw` and
+//!   `{Pn}:bellwether:permits`. Each of the three types is granted only while the other two are free.
 //! - An entry of the cache `c` has the key `Pcache:c:` + its identity. No lock's name can begin with `cache:`, so no entry and no lock
 //!   under one prefix have the same key.
 //! - In version `v` of a cache, `:{}v:v` follows the identity.
@@ -83,7 +83,7 @@ struct Keys {
     /// The name and all keys, one after the other. One allocation matters for programs that lock each order by a name of its own.
     text: String,
     /// Where each [`Part`] of the text begins, and where the last one ends.
-    bounds: [usize; 8],
+    bounds: [usize; 10],
 }
 
 #[derive(Clone, Copy)]
@@ -95,6 +95,8 @@ enum Part {
     Alive,
     Channel,
     Fences,
+    FirstRival,
+    SecondRival,
 }
 
 impl LockKeys {
@@ -136,13 +138,13 @@ impl LockKeys {
             None if key.contains('}') => return Err(Invalid::Slot { name: name.to_owned() }.into()),
             None => ["{", &key, "}", COMPANION].concat(),
         };
-        let (key, companion) = match mode.form().keys() {
-            None => (key, companion),
-            Some(kind) => (format!("{companion}{kind}"), format!("{companion}{kind}:")),
-        };
-        let companions = ["fence", "queue", "alive", "grant:", "fences"].map(|what| [companion.as_str(), what]);
-        let (mut text, mut bounds) = (String::with_capacity(7 * (companion.len() + 8)), [0; 8]);
-        for (part, end) in [[name, ""], [&key, ""]].into_iter().chain(companions).zip(&mut bounds[1..]) {
+        let key_of = |form: LockType| form.keys().map_or([key.as_str(), "", "", ""], |kind| [&companion, kind, "", ""]);
+        let (kind, colon) = mode.form().keys().map_or(("", ""), |kind| (kind, ":"));
+        let companions = ["fence", "queue", "alive", "grant:", "fences"].map(|what| [companion.as_str(), kind, colon, what]);
+        let rivals = LockType::ALL.into_iter().filter(|form| *form != mode.form()).map(key_of);
+        let parts = [[name, "", "", ""], key_of(mode.form())].into_iter().chain(companions).chain(rivals);
+        let (mut text, mut bounds) = (String::with_capacity(9 * (companion.len() + kind.len() + 6)), [0; 10]);
+        for (part, end) in parts.zip(&mut bounds[1..]) {
             text.extend(part);
             *end = text.len();
         }
@@ -207,6 +209,11 @@ impl LockKeys {
     #[must_use]
     pub fn fences(&self) -> &str {
         self.part(Part::Fences)
+    }
+
+    /// The keys of the other two types of locks with this name, in the order of [`LockType::ALL`].
+    pub(crate) fn rival_keys(&self) -> [&str; 2] {
+        [self.part(Part::FirstRival), self.part(Part::SecondRival)]
     }
 
     /// The key by which a scan of all keys recognizes the lock. For a plain lock, whose own key can look like anything, it is the key of
@@ -323,6 +330,10 @@ mod tests {
                 for key in [keys.key(), keys.fence(), keys.queue(), keys.alive(), keys.channel(), keys.fences()] {
                     assert_eq!(slot(key), slot(plain.key()), "{name}");
                     assert!(seen.insert(key.to_owned()), "{key} stands for two things");
+                }
+                let others = LockType::ALL.into_iter().filter(|other| *other != mode.form());
+                for (other, key) in others.zip(keys.rival_keys()) {
+                    assert_eq!(key, LockKeys::for_type(&Prefix::default(), name, other)?.key());
                 }
             }
         }

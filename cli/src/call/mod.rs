@@ -61,9 +61,9 @@ pub(crate) struct Options {
     #[arg(long)]
     json: bool,
 
-    /// Ends a call that takes longer than this. By default the guest's `deadline` in the configuration, or else 30s.
-    #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero, allow_hyphen_values = true)]
-    timeout: Option<Duration>,
+    /// Ends a call that takes longer than this. By default the guest's `deadline` in the configuration, or else 30s. `none` removes the limit.
+    #[arg(long, value_name = "TIME", value_parser = time::parse_deadline, allow_hyphen_values = true)]
+    timeout: Option<time::Deadline>,
 
     /// Writes a profile of the guest's functions, for the Firefox Profiler.
     #[arg(long, value_name = "FILE")]

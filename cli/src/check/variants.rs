@@ -241,9 +241,28 @@ impl Search<'_> {
         let read = self.stage.deserialize(entry.into()).await;
         self.budget.count(size, &read, began.elapsed());
         let cbor = canonical(&read.ok()?).ok()?;
-        let value = from_cbor(&cbor).ok()?;
+        let mut value = from_cbor(&cbor).ok()?;
+        let cbor = if drop_unknown_fields(&mut value) { canonical(&encoded(&value)?).ok()? } else { cbor };
         Some((cbor, value))
     }
+}
+
+/// Returns whether there were any. A changed byte often gives a field of Protobuf a number that the schema lacks, which is no variant.
+fn drop_unknown_fields(value: &mut Value) -> bool {
+    let (mut unseen, mut has_dropped) = (vec![value], false);
+    while let Some(part) = unseen.pop() {
+        match part {
+            Value::Array(items) => unseen.extend(items),
+            Value::Map(fields) => {
+                let before = fields.len();
+                fields.retain(|(name, _)| name.as_text() != Some("$unknown"));
+                has_dropped |= fields.len() < before;
+                unseen.extend(fields.iter_mut().map(|(_, field)| field));
+            }
+            _ => {}
+        }
+    }
+    has_dropped
 }
 
 /// Where an entry that was found differs from the one that it came from. The other bytes have their places already.

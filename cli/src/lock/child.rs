@@ -14,11 +14,12 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
 use super::descendants::Descendants;
+use super::guardian::Guardian;
 use crate::failure::{Failure, status};
 use crate::{session, signals};
 
 /// The pause between checks whether a process group still has members.
-const GROUP_POLL: Duration = Duration::from_millis(20);
+pub(super) const GROUP_POLL: Duration = Duration::from_millis(20);
 
 /// A running command.
 pub(crate) struct Running {
@@ -35,13 +36,24 @@ impl Running {
     ///
     /// # Errors
     /// [`status::NOT_FOUND`] or [`status::UNUSABLE`], as in shells.
-    pub(crate) fn start(command: &[OsString], variables: &[(&str, &str)], in_foreground: bool) -> Result<Self, Failure> {
+    pub(super) fn start(
+        command: &[OsString],
+        variables: &[(&str, &str)],
+        in_foreground: bool,
+        guardian: Option<&Guardian>,
+    ) -> Result<Self, Failure> {
         let (program, args) =
             command.split_first().ok_or_else(|| Failure::usage("there is no command to run: give one after --"))?;
         let mut command = Command::new(program);
         command.args(args).envs(variables.iter().copied());
+        if let Some(guardian) = guardian {
+            guardian.watch(&mut command);
+        }
         let running = Self::spawn(command, in_foreground)?;
-        Ok(Self { descendants: running.pid.filter(|_| in_foreground).map(|pid| Descendants::of(pid, variables)), ..running })
+        Ok(Self {
+            descendants: running.pid.filter(|_| in_foreground).map(|pid| Descendants::of(pid, session::group(), variables)),
+            ..running
+        })
     }
 
     /// The same for a command that is prepared. In the foreground, signals reach only its own process.
@@ -72,6 +84,11 @@ impl Running {
     /// If the system cannot report it.
     pub(crate) async fn ended(&mut self) -> Result<ExitStatus, Failure> {
         self.child.wait().await.map_err(|why| Failure::system("cannot wait for the command", &why))
+    }
+
+    /// The command's process ID.
+    pub(super) fn id(&self) -> Option<Pid> {
+        self.pid
     }
 
     /// The command's process group, if it has one of its own.

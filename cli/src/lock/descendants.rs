@@ -15,6 +15,8 @@ const MAX_SEARCHES: usize = 10;
 /// The processes that would be in the command's process group if it had one.
 pub(super) struct Descendants {
     command: i32,
+    /// The process group that the command shares.
+    group: i32,
     /// The variables that only the command was given, as `NAME=VALUE`. They identify a process whose parent has ended.
     variables: Vec<String>,
     /// The command and the result of the last search, in which parents come before their children.
@@ -29,14 +31,19 @@ struct Process {
 }
 
 impl Descendants {
-    pub(super) fn of(command: Pid, variables: &[(&str, &str)]) -> Self {
+    pub(super) fn of(command: Pid, group: i32, variables: &[(&str, &str)]) -> Self {
         let (command, variables) =
             (command.as_raw_pid(), variables.iter().map(|(name, value)| format!("{name}={value}")).collect());
-        Self { command, variables, known: Mutex::new(vec![command]) }
+        Self { command, group, variables, known: Mutex::new(vec![command]) }
     }
 
     pub(super) fn are_alive(&self) -> bool {
         !self.search().is_empty()
+    }
+
+    /// False once a search has found that the command itself has ended.
+    pub(super) fn has_command(&self) -> bool {
+        self.known.lock().contains(&self.command)
     }
 
     /// Signals the command by `to_command`, and then the others. As in a group, the processes of other users are left out.
@@ -71,14 +78,14 @@ impl Descendants {
     /// The living ones, with the command itself. Parents come first, so that a script does not go on after its child has ended.
     fn search(&self) -> Vec<Pid> {
         let mut others = list_processes().unwrap_or_default();
-        let Some(&Process { group, .. }) = others.iter().find(|process| process.id == getpid().as_raw_pid()) else {
+        if others.iter().all(|process| process.id != getpid().as_raw_pid()) {
             static WARNING: Once = Once::new();
             WARNING.call_once(|| {
                 tracing::warn!("in this terminal, signals miss the command's children: mount /proc, or use `setsid`");
             });
             return Vec::new();
-        };
-        others.retain(|process| [group, self.command].contains(&process.group));
+        }
+        others.retain(|process| [self.group, self.command].contains(&process.group));
         let ids: Vec<_> = others.iter().map(|process| process.id).collect();
         let mut known = self.known.lock();
         known.retain(|id| ids.contains(id));

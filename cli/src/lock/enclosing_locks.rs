@@ -33,16 +33,16 @@ impl EnclosingLocks {
         })
     }
 
-    /// Whether one of these locks can only be released by a program that waits for this one.
-    pub(super) fn block(&self, held: &[HeldLock]) -> bool {
+    /// Whether one of these locks can only be released by a program that waits for this one, which wants a lock of this type.
+    pub(super) fn block(&self, held: &[HeldLock], wanted: LockType) -> bool {
         held.iter().any(|lock| {
             let mut holders = lock.holders().iter();
             match lock.lock_type() {
                 // One permit of another holder is enough.
-                LockType::Semaphore => {
+                LockType::Semaphore if wanted == LockType::Semaphore => {
                     lock.count() == lock.holders().len() as u64 && holders.all(|holder| self.has(lock.name(), holder))
                 }
-                LockType::Plain | LockType::ReadWrite => holders.any(|holder| self.has(lock.name(), holder)),
+                _ => holders.any(|holder| self.has(lock.name(), holder)),
             }
         })
     }

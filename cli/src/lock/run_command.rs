@@ -7,13 +7,15 @@ use bellwether::error::{Error, LossReason};
 use bellwether::lock::{Guard, LockOptions, Locks};
 use rustix::process::Signal;
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::child::{self, Running};
 use super::enclosing_locks::{self, EnclosingLocks};
+use super::guardian::Guardian;
 use super::job_control::Job;
 use super::signal_relay::SignalRelay;
 use super::target::Hold;
+use super::timetable::Timetable;
 use super::{MIN_LEASE, Options};
 use crate::failure::{Failure, status};
 use crate::signals::Signals;
@@ -101,7 +103,7 @@ async fn release(held: &Hold, locks: &Locks) -> Result<(), Error> {
     }
 }
 
-/// Runs the command to its end, and ends it if the lock is lost.
+/// Runs the command to its end, and ends it if the lock is lost or about to expire.
 async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Result<u8, Failure> {
     let (fence, enclosing) = (held.fence().to_string(), EnclosingLocks::of_process().with(held));
     let variables = [
@@ -114,68 +116,86 @@ async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Res
     let in_foreground = child::in_foreground();
     // The relay starts its witness first too: Ctrl-Z in the middle of a start would stop the new process, and this program would wait for it.
     let mut relay = SignalRelay::new(&options.command, in_foreground);
+    let times = Timetable::new(options.lease, options.grace);
+    let until_kill = || times.until_kill(held.valid_for());
+    let mut guardian = Guardian::start(&variables, in_foreground, options.grace, until_kill() + times.guardian_delay())
+        .inspect_err(|why| {
+            tracing::warn!("the command would outlive this program, because its guardian cannot be started: {why}");
+        })
+        .ok();
     let mut job = Job::listen()?;
-    let mut command = Running::start(&options.command, &variables, in_foreground)?;
-    let lost = |cause: &dyn Display| {
-        Failure::new(status::LOST, format!("the lock {:?} was lost while the command ran: {cause}", options.name))
+    let mut command = Running::start(&options.command, &variables, in_foreground, guardian.as_ref())?;
+    let id = command.id();
+    // False if the guardian may have killed the command, because this program was held up.
+    let mut allow = |time: Duration| {
+        let Some((guardian, id)) = guardian.as_mut().zip(id) else { return true };
+        guardian.allow(id, time.saturating_add(times.guardian_delay()))
     };
     let why = loop {
+        let until_term = times.until_term(held.valid_for());
+        if !allow(until_kill()) || until_term.is_zero() {
+            break held.loss().map(|loss| loss.reason());
+        }
         tokio::select! {
             biased;
             // Nobody knows which came first if this program was stopped, so the loss counts.
             why = held.lost() => break Some(why),
-            ended = command.ended() => return held.loss().map_or(ended.map(child::exit_status), |loss| Err(lost(&loss))),
-            () = grace_begins(held, options), if options.within_lease => break None,
+            ended = command.ended() => {
+                let is_in_time = allow(until_kill()) && held.loss().is_none();
+                return if is_in_time { ended.map(child::exit_status) } else { Err(lost(held, options)) };
+            }
             signal = signals.next() => relay.take(signal, &command),
             signal = others.next() => relay.take(signal, &command),
             signal = relay.next() => command.send(signal),
             event = job.event() => if job.must_stop(event, &command) {
                 if job.is_stuck(&command) {
-                    command.end(options.grace()).await;
+                    command.end(until_kill().min(options.grace)).await;
                     return Err(Failure::new(status::SYSTEM, NO_TERMINAL));
                 }
-                suspend(&mut job, &command, held).await;
+                suspend(&mut job, &command, held, times).await;
             },
+            () = sleep(until_term.min(times.report_interval())) => {}
         }
     };
-    let (state, failure) = if let Some(why) = why {
-        (format!("is lost ({why})"), held.loss().map_or_else(|| lost(&why), |loss| lost(&loss)))
-    } else {
-        let cause = "its lease was not renewed in time: check the store, or raise --lease";
-        ("is about to expire".to_owned(), lost(&cause))
-    };
+    let failure = lost(held, options);
+    let state = why.map_or_else(|| "is about to expire".to_owned(), |why| format!("is lost ({why})"));
     // A terminal can hold this up, and the command has to end all the same.
     let text = format!("the lock {:?} {state}; ending the command", options.name);
     let note = spawn_blocking(move || output::note(&text));
-    // This program may have been held up itself, so less than the whole grace can be left.
-    let is_urgent = options.within_lease && why.is_none_or(|why| why == LossReason::Expired);
-    command.end(if is_urgent { until_kill(held, options).min(options.grace()) } else { options.grace() }).await;
+    // A lock that was taken away has no lease left to keep to.
+    let grace = if why.is_none_or(|why| why == LossReason::Expired) { until_kill().min(options.grace) } else { options.grace };
+    allow(grace);
+    if grace.is_zero() {
+        // With SIGTERM first, a stopped command would run again.
+        command.send(Signal::KILL);
+    }
+    command.end(grace).await;
     drop(job);
     let _ = note.await;
     Err(failure)
 }
 
-/// How long the command can run within the lease. The margin is for a busy machine, on which a signal takes its time.
-fn until_kill(held: &Hold, options: &Options) -> Duration {
-    held.valid_for().saturating_sub(options.lease / 20)
-}
-
-/// Waits until only the grace is left of that time.
-async fn grace_begins(held: &Hold, options: &Options) {
-    while let Some(time) = until_kill(held, options).checked_sub(options.grace()).filter(|time| !time.is_zero()) {
-        tokio::time::sleep(time).await;
-    }
+/// The failure of a command whose lock is lost or about to expire.
+fn lost(held: &Hold, options: &Options) -> Failure {
+    let cause = match (held.loss(), held.renewal_failure()) {
+        (Some(loss), _) => loss.to_string(),
+        (None, Some(why)) => format!("its lease was not renewed in time: {why}"),
+        (None, None) => "its lease was not renewed in time: check the store, or raise --lease".to_owned(),
+    };
+    Failure::new(status::LOST, format!("the lock {:?} was lost while the command ran: {cause}", options.name))
 }
 
 /// Stops this program beside its stopped command. Afterwards the command goes on only if the lock is still held.
-async fn suspend(job: &mut Job, command: &Running, held: &Hold) {
+async fn suspend(job: &mut Job, command: &Running, held: &Hold, times: Timetable) {
     job.stop(command);
+    // Without a renewal, a long pause would look like a store that is away.
     tokio::select! {
         biased;
         _ = held.lost() => {}
-        () = held.verify() => {}
+        () = held.renew() => {}
+        () = sleep(times.until_kill(held.valid_for())) => {}
     }
-    if held.loss().is_none() {
+    if held.loss().is_none() && !times.until_kill(held.valid_for()).is_zero() {
         job.resume(command);
     } else if command.group().is_some() {
         // To react to SIGTERM it would have to run, in the middle of its work and beside the next holder.

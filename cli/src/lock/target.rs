@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use bellwether::error::{Error, LossReason, Unavailable, UnavailableReason};
 use bellwether::lock::{
-    Guard, HeldLock, Kind, LockHandle, LockOptions, LockType, Locks, LossReport, MultiGuard, MultiLock, Wait,
+    Guard, HeldLock, Kind, LockHandle, LockOptions, LockType, Locks, LossReport, MultiGuard, MultiLock, Wait, WaitReason,
 };
 use tokio::time::{Duration, sleep};
 
@@ -24,7 +24,8 @@ pub(crate) enum Mode {
 /// An exclusive holder takes the plain lock, as every other program does. Shared holders are readers of the read-write lock `NAME:shared`.
 /// The two exclude each other like this: an exclusive holder checks for readers, and then has to acquire the plain lock within
 /// [`CHECK_VALIDITY`], or checks again. A shared holder registers as a reader, and has to find the plain lock free after that time. So one
-/// of them always sees the other, and in the usual case an exclusive holder needs no request between its acquire and the command.
+/// of them always sees the other, and in the usual case an exclusive holder needs no request between its acquire and the command. The
+/// holder of a permit checks in the same way, because the plain lock does not count as free beside it.
 pub(crate) struct Target {
     locks: Locks,
     names: Vec<String>,
@@ -84,7 +85,7 @@ impl Target {
             let is_shared = self.is_shared().await;
             let hold = match &self.handle {
                 Handle::Permit(semaphore) => {
-                    return Ok(semaphore.acquire_with(wait).await?.map(|guard| Hold::new(guard, LockType::Semaphore)));
+                    semaphore.acquire_with(left.now()).await?.map(|guard| Hold::new(guard, LockType::Semaphore))
                 }
                 Handle::Shared { exclusive, readers } => {
                     return Ok(acquire_shared(exclusive, readers, left)
@@ -133,9 +134,9 @@ impl Target {
         }
     }
 
-    /// Whether the lock is wanted exclusively and may have shared holders.
+    /// Whether the lock is wanted exclusively or with a permit, and may have shared holders.
     async fn is_shared(&self) -> bool {
-        if !matches!(self.handle, Handle::Exclusive(_) | Handle::Several(_)) {
+        if matches!(self.handle, Handle::Shared { .. }) {
             return false;
         }
         for name in &self.names {
@@ -147,7 +148,7 @@ impl Target {
         false
     }
 
-    /// Waits until the shared holders have released the lock. This program holds the plain lock by now, so there are no new ones. False if
+    /// Waits until the shared holders have released the lock. This program holds the name by now, so there are no new ones. False if
     /// the wait is over before.
     async fn wait_for_readers(&self, left: RemainingWait) -> Result<bool, Error> {
         for name in &self.names {
@@ -182,19 +183,37 @@ impl Target {
     pub(crate) async fn blockers(&self) -> Result<Vec<HeldLock>, Error> {
         let mut held = Vec::new();
         for name in &self.names {
-            match &self.handle {
-                Handle::Permit(_) => held.extend(self.locks.inspect_type(name, LockType::Semaphore).await?),
-                Handle::Shared { .. } => held.extend(self.locks.inspect_type(name, LockType::Plain).await?),
-                Handle::Exclusive(_) | Handle::Several(_) => {
-                    let exclusive = self.locks.inspect_type(name, LockType::Plain).await?;
-                    // While there are shared holders, the plain lock is held by a program that waits for them, maybe by this one. Where a name
-                    // cannot be shared, the lookup fails.
-                    let shared = self.locks.inspect_type(&shared_name(name), LockType::ReadWrite).await.ok().flatten();
-                    held.extend(shared.or(exclusive));
-                }
+            let own = self.locks.inspect_type(name, self.lock_type()).await?;
+            // While there are shared holders, the name is held by a program that waits for them, maybe by this one. Where a name cannot be
+            // shared, the lookup fails.
+            let shared = match self.handle {
+                Handle::Shared { .. } => None,
+                _ => self.locks.inspect_type(&shared_name(name), LockType::ReadWrite).await.ok().flatten(),
+            };
+            held.extend(shared.or(own));
+            for other in LockType::ALL.into_iter().filter(|other| *other != self.lock_type()) {
+                held.extend(self.locks.inspect_type(name, other).await.ok().flatten());
             }
         }
         Ok(held)
+    }
+
+    /// The type of lock that it waits for under its own name.
+    pub(crate) fn lock_type(&self) -> LockType {
+        if matches!(self.handle, Handle::Permit(_)) { LockType::Semaphore } else { LockType::Plain }
+    }
+
+    /// What its acquire waits for at the moment.
+    pub(crate) fn waiting_for(&self) -> Option<WaitReason> {
+        match &self.handle {
+            Handle::Exclusive(lock) | Handle::Permit(lock) => lock.waiting_for(),
+            Handle::Several(locks) => locks.waiting_for(),
+            Handle::Shared { exclusive, readers } => exclusive.waiting_for().or_else(|| readers.waiting_for()),
+        }
+    }
+
+    pub(crate) fn lease(&self) -> Option<Duration> {
+        self.options.lease
     }
 
     /// Its name in messages.
@@ -325,9 +344,14 @@ impl Hold {
         with_guard!(self, |guard| guard.loss())
     }
 
-    /// Asks the store whether the lock is still held, so that [`Hold::loss`] knows. Without an answer, the lease decides.
-    pub(crate) async fn verify(&self) {
-        let _ = with_guard!(self, |guard| guard.held().await);
+    /// Since when and why renewals fail, if they do.
+    pub(crate) fn renewal_failure(&self) -> Option<String> {
+        with_guard!(self, |guard| guard.renewal_failure())
+    }
+
+    /// Renews the lease now, so that [`Hold::loss`] knows whether the lock is still held. Without an answer, the lease decides.
+    pub(crate) async fn renew(&self) {
+        let _ = with_guard!(self, |guard| guard.renew().await);
     }
 
     /// Releases the lock.

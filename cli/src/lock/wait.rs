@@ -1,10 +1,11 @@
 //! Waiting for a lock: for how long, what is printed meanwhile, and the exit status of a wait that fails.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
 use std::time::Duration;
 
 use bellwether::Runtime;
-use bellwether::lock::{HeldLock, Holder, HolderInfo, Wait};
+use bellwether::lock::{HeldLock, Holder, HolderInfo, Wait, WaitReason};
 use clap::Args;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,7 +28,8 @@ pub(crate) struct WaitOptions {
     #[arg(short, long, conflicts_with = "wait")]
     no_wait: bool,
 
-    /// The exit status if the lock is still held by another when the wait is over. With 0 no message is printed either.
+    /// The exit status if the lock is still held by another when the wait is over. With 0 no message is printed either. A lock
+    /// that nobody can get is an error all the same.
     #[arg(short = 'E', long, value_name = "STATUS", default_value_t = status::BUSY)]
     conflict_exit_code: u8,
 }
@@ -80,12 +82,25 @@ impl WaitOptions {
 /// Acquires the target. `None` if others still hold it when the wait is over.
 ///
 /// # Errors
-/// As [`Target::acquire`], and for a lock that this program already runs under.
+/// As [`Target::acquire`], for a lock that this program already runs under, and if the store was in the way and not a holder.
 pub(crate) async fn acquire(target: &Target, options: &WaitOptions) -> Result<Option<Hold>, Failure> {
-    tokio::select! {
+    let (mut acquire, mut reason) = (pin!(target.acquire(options.limit())), None);
+    // The reason is known only while the wait lasts.
+    let watched = poll_fn(|context| {
+        let polled = acquire.as_mut().poll(context);
+        if polled.is_pending() {
+            reason = target.waiting_for();
+        }
+        polled
+    });
+    let hold = tokio::select! {
         biased;
-        hold = target.acquire(options.limit()) => Ok(hold?),
-        failure = explain(target, options) => Err(failure),
+        hold = watched => hold?,
+        failure = explain(target, options) => return Err(failure),
+    };
+    match (hold, reason) {
+        (None, Some(WaitReason::Store(why))) => Err(why.into()),
+        (hold, _) => Ok(hold),
     }
 }
 
@@ -101,7 +116,7 @@ async fn explain(target: &Target, options: &WaitOptions) -> Failure {
         sleep(pause).await;
         let seen = timeout(INSPECT_TIMEOUT, target.blockers()).await;
         if let Ok(Ok(held)) = &seen
-            && enclosing.block(held)
+            && enclosing.block(held, target.lock_type())
         {
             return options.refused(deadlock(target));
         }
@@ -121,21 +136,27 @@ async fn explain(target: &Target, options: &WaitOptions) -> Failure {
     }
 }
 
-/// The outcome of a wait that is over without the lock. `or` is appended to the reason.
+/// The outcome of a wait that is over without the lock.
 ///
 /// # Errors
-/// Unless --conflict-exit-code is 0.
-pub(crate) async fn timed_out(target: &Target, options: &WaitOptions, or: &str) -> Result<u8, Failure> {
+/// Unless --conflict-exit-code is 0, and the lock was busy.
+pub(crate) async fn timed_out(target: &Target, options: &WaitOptions) -> Result<u8, Failure> {
+    let began = Instant::now();
     let seen = timeout(INSPECT_TIMEOUT, target.blockers()).await;
+    // A lease that ends before the store's answer arrives is no lock.
+    if matches!(&seen, Ok(Ok(held)) if held.is_empty()) && target.lease().is_some_and(|lease| lease <= began.elapsed()) {
+        let text = format!("nobody holds {}, but the store answers too slowly for its lease: raise --lease", target.title());
+        return Err(Failure::new(status::UNAVAILABLE, text));
+    }
     // The holder may have released it by now.
     let held = seen.ok().and_then(Result::ok).unwrap_or_default();
-    if EnclosingLocks::of_process().block(&held) {
+    if EnclosingLocks::of_process().block(&held, target.lock_type()) {
         return Err(options.refused(deadlock(target)));
     }
     if options.is_quiet() {
         return Ok(0);
     }
-    Err(options.refused(format!("somebody else holds {}{or}{}", target.title(), held_by(&held))))
+    Err(options.refused(format!("somebody else holds {}{}", target.title(), held_by(&held))))
 }
 
 fn deadlock(target: &Target) -> String {

@@ -70,6 +70,7 @@ impl<'a> Apps<'a> {
         let started = Self::load(settings, options, runtime, plan).await?;
         started.0.check_stores(started.0.stores)?;
         started.0.guests.values().for_each(Guest::log_api);
+        store::warn_of_refused_locks(&started.0.runtime, &started.0.guests).await;
         reload_metrics::start();
         Ok(started)
     }

@@ -50,6 +50,7 @@ fn invalid_flag_values_are_refused_with_a_hint() {
         (&["lock", "l", "--lease", "-1s", "--", "true"], "is negative"),
         (&["lock", "l", "--lease", "1ms", "--", "true"], "at least 2ms"),
         (&["run", "x.wasm", "--timeout", "0s"], "1ms"),
+        (&["call", "x.wasm", "--timeout", "0s"], "`none` removes"),
         (&["set", "c", "k", "1", "--content", "{"], "--content"),
         (&["set", "c", "k", "1", "--cbor"], "--cbor"),
         (&["get", "c", "k", "--raw", "--cbor"], "--cbor"),

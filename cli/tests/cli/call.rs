@@ -203,6 +203,7 @@ fn call_has_a_status_for_each_end() {
     assert!(run(&["call", &plugin, r#"misbehave("trap")"#]).failed(134).contains("on purpose"));
     assert!(run(&["call", &plugin, r#"misbehave("trap")"#, "--parallel", "2"]).failed(134).contains("[caller 2] "));
     assert!(run(&["call", &plugin, r#"misbehave("loop")"#, "--timeout", "1s"]).failed(124).contains("--timeout"));
+    assert!(run(&["call", &plugin, r#"misbehave("trap")"#, "--timeout", "none"]).failed(134).contains("on purpose"));
     assert!(run(&["call", &built("test-http"), "handle()"]).failed(126).contains("use `bellwether serve`"));
     assert!(run(&["call", &built("test-probe"), "run()"]).failed(126).contains("use `bellwether run`"));
     run(&["call", "absent.wasm", SELL]).failed(127);

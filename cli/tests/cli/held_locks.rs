@@ -29,7 +29,10 @@ fn locks_are_listed_with_holder_fence_and_lease() {
     let redis = redis();
     let store = &redis.url();
     assert_eq!(on(store, &["locks"]).ok(), "");
-    assert_eq!(on(store, &["locks", "--json"]).ok(), "{\"locks\":[]}\n");
+    assert_eq!(
+        on(store, &["locks", "--json"]).ok(),
+        format!("{{\"confirmation\":{{\"127.0.0.1:{}\":\"no-replica\"}},\"locks\":[]}}\n", redis.port())
+    );
     let (one, two) = (hold(&redis, "web-1", "nightly", &["--lease", "10m"]), hold(&redis, "web-2", "a:job", &[]));
     on(store, &["lock", "released", "--", "true"]).ok();
 

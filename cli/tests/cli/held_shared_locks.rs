@@ -120,7 +120,11 @@ fn break_needs_the_type_if_several_locks_have_the_name() {
     let redis = redis();
     let store = &redis.url();
     let web = Program::start(store, "web-1");
-    let (reader, permit) = (web.reads("job"), web.permit("job"));
+    // Programs that do not know the other types can take a name beside them.
+    let reader = web.reads("job");
+    redis.command::<()>(&["RENAME", "{job}:bellwether:rw", "hidden"]).unwrap();
+    let permit = web.permit("job");
+    redis.command::<()>(&["RENAME", "hidden", "{job}:bellwether:rw"]).unwrap();
     redis.command::<()>(&["SET", "job", "another program's"]).unwrap();
     let complaint = on(store, &["locks", "break", "job", "--yes"]).failed(2);
     let hint = "choose one with --type lock or --type read-write or --type semaphore";
@@ -157,15 +161,16 @@ fn shared_locks_on_all_nodes_of_a_cluster_are_listed_and_broken() {
     let cluster = Cluster::start().unwrap();
     let store = &cluster.url();
     let web = Program::start(store, "web-1");
-    let names = ["a", "b", "c", "{a}x"];
-    let guards: Vec<_> = names.iter().flat_map(|name| [web.reads(name), web.permit(name)]).collect();
+    let stems = ["a", "b", "c", "{a}x"];
+    let guards: Vec<_> =
+        stems.iter().flat_map(|stem| [web.reads(&format!("{stem}1")), web.permit(&format!("{stem}2"))]).collect();
+    let held: Vec<_> =
+        stems.iter().flat_map(|stem| [(format!("{stem}1"), "read-write"), (format!("{stem}2"), "semaphore")]).collect();
     let seen: Vec<_> = listed(store, &[]).iter().map(|lock| (lock["name"].clone(), lock["type"].clone())).collect();
-    let expected = names.iter().flat_map(|name| ["read-write", "semaphore"].map(|kind| (Value::from(*name), Value::from(kind))));
+    let expected = held.iter().map(|(name, kind)| (Value::from(name.as_str()), Value::from(*kind)));
     assert_eq!(seen, expected.collect::<Vec<_>>());
-    for name in names {
-        for kind in ["read-write", "semaphore"] {
-            on(store, &["locks", "break", name, "--yes", "--type", kind]).ok();
-        }
+    for (name, kind) in &held {
+        on(store, &["locks", "break", name, "--yes", "--type", kind]).ok();
     }
     assert_eq!(listed(store, &[]).len(), 0);
     assert!(guards.iter().all(|guard| !web.held(guard)));

@@ -272,7 +272,7 @@ fn command_within_the_lease_has_ended_before_the_next_holder_starts() {
     let (proxy, file) = (bellwether_tests::Proxy::start(redis.port()).unwrap(), log.path().display());
     let script = format!("trap 'echo asked >>{file}' TERM; echo ready; while :; do echo first >>{file}; sleep 0.02; done");
     let store = format!("redis://127.0.0.1:{}", proxy.port());
-    let mut holder = start_holding(&store, &redis, &["job", "--lease", "9s", "--within-lease"], &script);
+    let mut holder = start_holding(&store, &redis, &["job", "--lease", "9s"], &script);
     begun(&mut holder);
     proxy.delay(Duration::from_mins(1));
     on(&redis.url(), &lock(&["job", "-E", "0"], &format!("echo next >>{file}"))).ok();
@@ -285,5 +285,26 @@ fn command_within_the_lease_has_ended_before_the_next_holder_starts() {
 fn command_within_the_lease_outlasts_it_while_renewals_succeed() {
     let redis = redis();
     on(&redis.url(), &lock(&["job", "--and", "other", "--lease", "6s", "--within-lease"], "sleep 7")).ok();
-    assert!(on(&redis.url(), &lock(&["job", "--within-lease", "--grace", "11s"], "true")).failed(2).contains("raise --lease"));
+    on(&redis.url(), &lock(&["job", "--lease", "3s", "--grace", "10m"], "sleep 3")).ok();
+}
+
+#[test]
+fn exit_code_0_for_a_busy_lock_does_not_hide_a_missing_quorum() {
+    let sentinel = bellwether_tests::Sentinel::start().unwrap();
+    let store = sentinel.url();
+    on(&store, &lock(&["job", "--quorum=all", "--wait", "60s"], "true")).ok();
+    sentinel.replicas().unwrap()[0].pause().unwrap();
+    for wait in ["0s", "1500ms"] {
+        let complaint = on(&store, &lock(&["job", "--quorum=all", "--wait", wait, "-E", "0"], "echo never")).failed(69);
+        assert!(complaint.contains("replica"), "{complaint}");
+    }
+}
+
+#[test]
+fn exit_code_0_for_a_busy_lock_does_not_hide_a_lease_that_is_too_short_for_the_store() {
+    let redis = redis();
+    let proxy = bellwether_tests::Proxy::start(redis.port()).unwrap();
+    proxy.delay(Duration::from_millis(50));
+    let store = format!("redis://127.0.0.1:{}", proxy.port());
+    assert!(on(&store, &lock(&["job", "--lease", "10ms", "-n", "-E", "0"], "echo never")).failed(69).contains("raise --lease"));
 }

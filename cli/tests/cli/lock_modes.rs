@@ -56,6 +56,21 @@ fn permits_limit_the_number_of_holders() {
 }
 
 #[test]
+fn permits_exclude_the_other_holders_of_their_name() {
+    let redis = redis();
+    let store = &redis.url();
+    let [permit, exclusive, shared]: [&[&str]; 3] = [&["data", "--permits", "2"], &["data"], &["data", "--shared"]];
+    for (held, wanted) in [(permit, exclusive), (permit, shared), (exclusive, permit), (shared, permit)] {
+        let holder = hold(store, held);
+        let complaint = on(store, &lock(&[wanted, &["--no-wait"]].concat(), "echo never")).failed(75);
+        assert!(complaint.contains("held by"), "{complaint}");
+        let waiter = bellwether(&lock(wanted, "echo mine")).env("BELLWETHER_STORE", store).spawn().unwrap();
+        let_go(holder);
+        assert_eq!(finish(waiter).ok(), "mine\n");
+    }
+}
+
+#[test]
 fn several_names_are_held_together_or_not_at_all() {
     let redis = redis();
     let store = &redis.url();

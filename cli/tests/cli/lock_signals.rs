@@ -4,7 +4,7 @@ use std::io::Read;
 use std::process::{Child, Command, Stdio};
 
 use crate::lock::{begun, lock, signal, start_holding};
-use crate::support::{PROGRAM, finish, has, redis, until};
+use crate::support::{PROGRAM, finish, has, on, redis, start, until};
 
 #[test]
 fn ignored_signals_stay_ignored_by_program_and_command() {
@@ -72,7 +72,7 @@ fn signal_that_is_sent_to_all_reaches_the_command_once() {
     let script = "trap 'echo told' TERM; echo ready; for n in $(seq 20); do sleep 0.1 & wait $!; done";
     let mut holder = start_holding(&redis.url(), &redis, &["job"], script);
     let mut printed = begun(&mut holder);
-    until("the witness is there", || children(holder.id()).len() == 2);
+    until("the witness and the guardian are there", || children(holder.id()).len() == 3);
     // systemd signals all processes in a control group.
     let all = [vec![holder.id().to_string()], children(holder.id())].concat();
     assert!(Command::new("kill").args(&all).status().unwrap().success());
@@ -118,20 +118,78 @@ fn signal_to_all_does_not_hide_another_signal_to_the_program() {
     finish(holder);
 }
 
+/// Starts a command whose second process notes SIGTERM and works on. After `disturb`, it has to end before the next holder starts.
+/// Returns the holder, and whether its command got SIGTERM.
+fn assert_ends_within_the_lease(disturb: impl FnOnce(&Child)) -> (Child, bool) {
+    let (redis, log) = (redis(), tempfile::NamedTempFile::new().unwrap());
+    let file = log.path().display();
+    let work = format!("for n in $(seq 1500); do echo first >>{file}; sleep 0.02; done");
+    let script = format!("(trap 'echo asked >>{file}' TERM; echo ready; {work}) & wait");
+    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "6s"], &script);
+    let printed = begun(&mut holder);
+    disturb(&holder);
+    on(&redis.url(), &lock(&["job"], &format!("echo next >>{file}"))).ok();
+    let is_stopped = has_state(holder.id(), 'T');
+    if is_stopped {
+        // It has the output open too.
+        signal(&holder, "CONT");
+    }
+    // The output ends when no process has it open any longer.
+    std::io::read_to_string(printed).unwrap();
+    let log = std::fs::read_to_string(&log).unwrap();
+    assert!(log.ends_with("next\n"), "{log}");
+    (holder, log.contains("asked\nfirst\n"))
+}
+
+fn kill(targets: &[String]) {
+    assert!(Command::new("kill").args(["-s", "KILL", "--"]).args(targets).status().unwrap().success());
+}
+
 #[test]
-fn killed_program_leaves_only_its_command() {
-    let redis = redis();
-    let mut holder = start_holding(&redis.url(), &redis, &["job"], "echo ready; read line");
-    drop(begun(&mut holder));
-    until("the witness is there", || children(holder.id()).len() == 2);
-    let left = children(holder.id());
-    // The command ends only afterwards. Otherwise the lock might be released before.
-    signal(&holder, "KILL");
-    drop(holder.stdin.take());
+fn killed_program_ends_the_processes_of_its_command_and_leaves_none() {
+    let mut left = Vec::new();
+    let (mut holder, was_asked) = assert_ends_within_the_lease(|holder| {
+        left = children(holder.id());
+        // The whole process group, as `timeout -s KILL` does.
+        kill(&[format!("-{}", holder.id())]);
+    });
     holder.wait().unwrap();
-    until("all have ended", || processes("ppid").iter().all(|(id, _)| !left.contains(id)));
-    assert!(has(&redis, "job"), "its lease ends it");
-    assert!(!lock(&["job"], "true").is_empty());
+    assert!(was_asked);
+    until("all have ended", || processes("state").iter().all(|(id, state)| !left.contains(id) || state.starts_with('Z')));
+}
+
+#[test]
+fn killed_guardian_is_replaced() {
+    let (mut holder, _) = assert_ends_within_the_lease(|holder| {
+        let guardian = || {
+            let children = children(holder.id());
+            processes("args").into_iter().find(|(id, line)| children.contains(id) && line.starts_with("guardian")).map(|it| it.0)
+        };
+        let first = guardian().unwrap();
+        kill(std::slice::from_ref(&first));
+        until("there is another one", || guardian().is_some_and(|id| id != first));
+        signal(holder, "KILL");
+    });
+    holder.wait().unwrap();
+}
+
+#[test]
+fn stopped_program_does_not_let_its_command_outlive_the_lease() {
+    let (holder, _) = assert_ends_within_the_lease(|holder| signal(holder, "STOP"));
+    assert!(finish(holder).failed(79).contains("was lost while the command ran"));
+}
+
+#[test]
+fn program_that_is_killed_as_its_command_starts_ends_that() {
+    let redis = redis();
+    let holder = start(&redis.url(), &lock(&["job"], "kill -KILL $PPID; sleep 20; echo survived"));
+    assert!(holder.wait_with_output().unwrap().stdout.is_empty());
+}
+
+#[test]
+fn command_that_has_ended_keeps_the_processes_that_it_left() {
+    let redis = redis();
+    assert_eq!(on(&redis.url(), &lock(&["job", "--grace", "0s"], "(sleep 1; echo daemon) &")).ok(), "daemon\n");
 }
 
 fn has_state(id: impl std::fmt::Display, state: char) -> bool {
@@ -161,6 +219,14 @@ fn stop_signals_stop_the_whole_command_until_the_program_continues() {
         let holder = start_holding(&redis.url(), &redis, &["job"], STUBBORN);
         assert_eq!(suspended(holder, by, || ()), (0, "worked\n".to_owned()), "{by}");
     }
+}
+
+#[test]
+fn stopped_command_goes_on_if_only_the_grace_is_left_of_its_lease() {
+    let redis = redis();
+    let holder = start_holding(&redis.url(), &redis, &["job", "--lease", "9s"], STUBBORN);
+    let pause = || until("the grace has begun", || redis.command::<i64>(&["PTTL", "job"]).unwrap() < 3_300);
+    assert_eq!(suspended(holder, "TSTP", pause), (0, "worked\n".to_owned()));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A store for locks alone.
 
-use crate::support::{has, on, redis, run};
+use crate::support::{bellwether, finish, has, on, redis, run};
 
 #[test]
 fn lock_store_has_the_locks_of_guests_and_commands() {
@@ -22,6 +22,30 @@ fn lock_store_has_the_locks_of_guests_and_commands() {
     command(&["release", "job", "--token-file", token.to_str().unwrap()]).ok();
     assert!(!has(&locks, "p:job"));
     on(&locks.url(), &["set", "c", "k", "1", "--lock-store", &store]).ok();
+}
+
+#[test]
+fn lock_on_an_evicting_server_needs_one_of_three_remedies() {
+    let (evicting, other, file) = (redis(), redis(), tempfile::NamedTempFile::new().unwrap());
+    evicting.command::<()>(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
+    evicting.command::<()>(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).unwrap();
+    let store = evicting.url();
+    let job = |options: &[&str]| on(&store, &[&["lock", "job"], options, &["--", "true"]].concat());
+    job(&["--lock-store", &other.url()]).ok();
+    job(&["--allow-lock-eviction"]).ok();
+    std::fs::write(&file, "version = 1\n[store]\nallow_lock_eviction = true").unwrap();
+    job(&["--config", file.path().to_str().unwrap()]).ok();
+    for (value, status) in [("1", 0), ("true", 0), ("0", 69), ("", 69)] {
+        let mut command = bellwether(&["lock", "job", "--store", &store, "--", "true"]);
+        assert_eq!(finish(command.env("BELLWETHER_ALLOW_LOCK_EVICTION", value).spawn().unwrap()).status, status, "{value:?}");
+    }
+    for options in [&[][..], &["--no-wait", "-E", "0"], &["--wait", "1m"], &["--shared"], &["--permits", "2"]] {
+        let complaint = job(options).failed(69);
+        assert!(["noeviction", "--lock-store", "--allow-lock-eviction"].iter().all(|it| complaint.contains(it)), "{complaint}");
+        assert!(!has(&evicting, "job"));
+    }
+    assert!(on(&store, &["locks"]).stderr.contains("locks are refused"));
+    on(&store, &["set", "c", "k", "1"]).ok();
 }
 
 #[test]

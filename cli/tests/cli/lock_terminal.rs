@@ -111,6 +111,11 @@ fn lost_lock_ends_the_orphans_of_a_script() {
 }
 
 #[test]
+fn killed_program_ends_the_children_of_a_script_and_spares_its_pipeline() {
+    assert_work_ends(r#"trap "" TERM; (sleep 20; echo survived) & trap - TERM"#, "kill -KILL $PPID");
+}
+
+#[test]
 fn signal_to_the_program_reaches_the_children_of_a_script() {
     // The script is still starting them when the signal is passed on.
     assert_work_ends("kill $PPID", "for n in $(seq 200); do (sleep 20; echo survived) & sleep 0.002; done");

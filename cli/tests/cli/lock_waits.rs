@@ -73,6 +73,9 @@ fn lock_that_the_command_already_runs_under_is_refused() {
     assert_eq!(nested(&["job", "--shared"], inner).0, Some(75));
     assert_eq!(nested(&["job", "--permits", "2"], "\"$0\" lock job --permits 2 -- echo ours").1, "ours\n");
     assert_eq!(nested(&["job", "--permits", "1"], "\"$0\" lock job --permits 1 -- echo never").0, Some(75));
+    // Another type of lock with the same name would wait for ever too.
+    assert_eq!(nested(&["job", "--permits", "2"], inner).0, Some(75));
+    assert_eq!(nested(&["job"], "\"$0\" lock job --permits 2 -- echo never").0, Some(75));
 }
 
 #[test]

@@ -84,7 +84,7 @@ fn lock_does_not_repeat_a_signal_that_was_sent_to_all_without_proc() {
     let Some(mut lock) = restricted(&[], &["lock", "job", "--store", &redis.url(), "--", "sh", "-c", script]) else { return };
     let mut holder = lock.spawn().unwrap();
     let printed = begun(&mut holder);
-    until("the witness is there", || children(holder.id()).len() == 2);
+    until("the witness and the guardian are there", || children(holder.id()).len() == 3);
     assert!(Command::new("kill").args(children(holder.id())).arg(holder.id().to_string()).status().unwrap().success());
     assert_eq!((read_to_string(printed).unwrap().as_str(), finish(holder).status), ("told\n", 0));
 }

@@ -77,6 +77,24 @@ impl Drop for Serving {
     }
 }
 
+#[test]
+fn serve_says_at_its_start_that_an_evicting_server_refuses_locks() {
+    let redis = redis();
+    redis.command::<()>(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
+    redis.command::<()>(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
+    let plugin = component("example-tickets");
+    let mut child =
+        bellwether(&["serve", plugin.to_str().unwrap(), "--listen", "127.0.0.1:0", "--store", &redis.url()]).spawn().unwrap();
+    let (sender, lines) = std::sync::mpsc::channel();
+    let notes = BufReader::new(child.stderr.take().unwrap()).lines();
+    std::thread::spawn(move || notes.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+    let is_warning = |line: &String| line.contains("locks are refused") && line.contains("allow_lock_eviction");
+    let warning = std::iter::from_fn(|| lines.recv_timeout(PATIENCE).ok()).find(is_warning);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(warning.is_some());
+}
+
 /// The program, and the address that it listens on.
 fn serve(args: &[&str]) -> (Child, String) {
     let (child, address, _) = serve_with_notes(args);

@@ -37,6 +37,7 @@ pub(crate) fn bellwether(args: &[&str]) -> Command {
         "BELLWETHER_LOG",
         "BELLWETHER_LOG_FORMAT",
         "BELLWETHER_GUEST_PRIORITY",
+        "BELLWETHER_ALLOW_LOCK_EVICTION",
         "BELLWETHER_HELD",
         "BELLWETHER_TOKEN",
     ] {

@@ -188,7 +188,7 @@ pub mod bellwether {
                         .finish()
                 }
             }
-            /// What is locked. A lock, a read-write lock and a semaphore of the same name do not exclude each other.
+            /// What is locked. A lock, a read-write lock and a semaphore of the same name exclude each other.
             ///
             /// Read-write locks and semaphores serve their waiters in order. So a reader must not acquire its lock a second time: a writer may be
             /// waiting in between, and both would wait for ever.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Guard, Lock, wit};
 use crate::{LockOptions, Result};
 
-/// A named lock that many readers or one writer can hold. It is independent of a [`Lock`] of the same name.
+/// A named lock that many readers or one writer can hold. It excludes a [`Lock`] and a semaphore of the same name.
 ///
 /// The lock is always fair: a waiting writer blocks readers that arrive later, and waits for those that arrived before. So never read
 /// again while you already hold the lock for reading: a writer may be waiting in between, and both would wait for ever. Only the first 16

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{Guard, Lock, wit};
 use crate::{LockOptions, Result};
 
-/// A named semaphore: it has a fixed number of permits for all processes together. It is independent of a [`Lock`] of the
-/// same name.
+/// A named semaphore: it has a fixed number of permits for all processes together. It excludes a [`Lock`] and a
+/// read-write lock of the same name.
 ///
 /// The semaphore is always fair. Each permit has its own lease, so the permit of a holder that died becomes free by itself. Only the first
 /// 16 waiters of a host process are queued among those of other processes; each later one joins that queue when one of them has been

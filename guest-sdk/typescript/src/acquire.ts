@@ -82,7 +82,13 @@ export async function tryAcquire(target: Target, wait: number): Promise<Guard | 
 }
 
 function holdingOf(target: Target): Holding | undefined {
-  return [...instance.holdings].find(({ ids }) => ids.some((held) => target.ids.includes(held)));
+  return [...instance.holdings].find(({ ids }) => ids.some((held) => blocks(held, target)));
+}
+
+/** Locks of different types exclude each other if they have the same name, which is the quoted part of an id. */
+function blocks(held: string, target: Target): boolean {
+  const name = held.slice(held.indexOf('"'));
+  return target.ids.some((id) => id.slice(id.indexOf('"')) === name);
 }
 
 /** The host sees only timers during such a wait, so it cannot name the lock. It is no error, because the holder can be another promise. */
@@ -93,7 +99,7 @@ function watchOwnLock(target: Target): (() => void) | undefined {
   return () => {
     if (hasWarned || host.now() - began < SUSPICIOUS || !instance.holdings.has(holding)) return;
     hasWarned = true;
-    const held = target.ids.filter((id) => holding.ids.includes(id)).join(", ");
+    const held = holding.ids.filter((id) => blocks(id, target)).join(", ");
     const share = held.startsWith("semaphore") ? "of which it holds a permit" : "which it holds";
     const problem = `the guest is waiting for the ${held}, ${share} itself, unless it has lost it`;
     const remedy = "If this code waits for its own guard, release that first. A wait for another promise or guest is no mistake.";

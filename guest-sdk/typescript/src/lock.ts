@@ -109,7 +109,7 @@ export class MultiLock extends Acquirable {
   }
 }
 
-/** A fixed number of permits. It is always fair, and independent of the `Lock` of the same name. */
+/** A fixed number of permits. It is always fair, and excludes other types of locks with its name. */
 export class Semaphore extends Acquirable {
   constructor(name: string, permits: number, options: LockOptions = {}) {
     // The bindings would wrap it around.
@@ -123,7 +123,7 @@ export class Semaphore extends Acquirable {
   }
 }
 
-/** A lock for many readers or one writer. It is always fair, and independent of the `Lock` of the same name. */
+/** A lock for many readers or one writer. It is always fair, and excludes other types of locks with its name. */
 export class RwLock {
   readonly #reader: Target;
   readonly #writer: Target;

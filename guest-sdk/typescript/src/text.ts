@@ -12,7 +12,9 @@ export function reportOf(thrown: unknown, causes = 4): string {
   const head = `${name}: ${message}`;
   // Only under Node.js does a stack begin with the message.
   const report = stack.includes("\n    at ") ? stack.trimEnd() : `${head}\n${stack}`.trimEnd();
-  return cause === undefined || causes === 0 ? report : `${report}\ncaused by ${reportOf(cause, causes - 1)}`;
+  // Such a cause is what `parse` has thrown, and its text can show the stored value.
+  const mayShowValue = name === "DecodeError" || name === "EncodeError";
+  return cause === undefined || causes === 0 || mayShowValue ? report : `${report}\ncaused by ${reportOf(cause, causes - 1)}`;
 }
 
 /** Shortens a report to under 4 KiB, because the host stops a guest that prints more than its `output`. */

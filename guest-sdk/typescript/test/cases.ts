@@ -438,6 +438,14 @@ export const CASES: Record<string, Case> = {
     equal(await withPermit(name, 3, () => new Semaphore(name, 3).available()), 2);
   },
 
+  async "name is held by one type at a time"(name) {
+    const [plain, book, seats] = [new Lock(name), new RwLock(name), new Semaphore(name, 2)];
+    await withLock(name, async () => equal([await book.tryRead(), await seats.tryAcquire(), await seats.available()], [undefined, undefined, 0]));
+    await withReadLock(name, async () => equal([await plain.tryAcquire(), await seats.tryAcquire()], [undefined, undefined]));
+    await withPermit(name, 2, async () => equal([await plain.tryAcquire(), await book.tryRead()], [undefined, undefined]));
+    equal(await mostAtOnce((work, at) => (at % 3 === 2 ? withPermit(name, 1, work) : (at % 3 ? withLock : withWriteLock)(name, work))), 1);
+  },
+
   async "several names exclude each of their locks"(name) {
     const [a, b] = [`${name} a`, `${name} b`];
     equal(await mostAtOnce((work, at) => (at % 3 === 2 ? withLock(a, work) : withLock(at % 3 ? [a, b] : [b, a], work))), 1);

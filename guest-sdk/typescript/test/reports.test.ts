@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { BusyError, MultiLock, withLock } from "../src/index";
-import { shortened } from "../src/text";
+import { BusyError, Cache, MultiLock, withLock } from "../src/index";
+import { reportOf, shortened } from "../src/text";
 
 test("warning of an own lock names only the lock that is held", async (t) => {
   const warn = t.mock.method(console, "warn", () => undefined);
@@ -17,4 +17,16 @@ test("long report keeps both ends within 4 KiB", () => {
   const report = shortened(`first\n${"€€€\n".repeat(10_000)}last`);
   assert.ok(Buffer.byteLength(report) < 4096);
   assert.match(report, /^first.*last$/s);
+});
+
+test("report does not show what `parse` has thrown", async () => {
+  const cache = new Cache("reports", { parse: (data) => assert.fail(`${JSON.stringify(data)} is unknown`) });
+  await new Cache("reports").set("a", "hunter2");
+  for (const call of [() => cache.get("a"), () => cache.update("b", () => "hunter2" as never)]) {
+    await assert.rejects(call, (error: Error) => {
+      assert.match(reportOf(error.cause), /hunter2/);
+      assert.doesNotMatch(reportOf(new Error("outer", { cause: error })), /hunter2/);
+      return true;
+    });
+  }
 });

@@ -43,6 +43,8 @@ const FALLBACKS: Record<string, [unknown, (read) => unknown, unknown]> = {
   "a number": [7, (n) => Math.min(n, 5), 5],
   "an object": [{ tier: "team" }, (plan) => (isKnown(plan) ? plan : null), null],
   "a nested field": [{ id: 1, plan: "team" }, account, { id: 1, plan: "free" }],
+  "a field that is replaced in place": [{ plan: "team" }, (read) => Object.assign(read, { plan: planOf(read.plan) }), { plan: "free" }],
+  "a list that is filtered in place": [["pro", "team"], (all) => (all.splice(0, Infinity, ...all.filter(isKnown)), all), ["pro"]],
   "an item": [["pro", "team", "free"], (plans) => plans.map(planOf), ["pro", "free", "free"]],
   "a filtered item": [["pro", "team"], (plans) => plans.filter(isKnown), ["pro"]],
   "a field of an item": [[{ id: 1, plan: "team" }], (all) => all.map(account), [{ id: 1, plan: "free" }]],
@@ -82,6 +84,7 @@ test("update refuses to drop the duplicates of a list in a changed item, unless 
 
 const LEFT_OUT: Record<string, [(read) => unknown, object]> = {
   "becomes undefined": [({ plan }) => ({ plan: isKnown(plan) ? plan : undefined }), {}],
+  "is deleted in place": [(read) => (isKnown(read.plan) || delete read.plan, read), {}],
   "is left out beside a default": [({ plan }) => ({ id: 1, ...(isKnown(plan) && { plan }) }), { id: 1 }],
 };
 

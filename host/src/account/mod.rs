@@ -199,6 +199,11 @@ impl Account {
         }
     }
 
+    /// The quota of memory, in bytes.
+    pub(crate) fn max_memory(&self) -> u64 {
+        self.max_memory.load(Relaxed)
+    }
+
     fn release_idle(&self) {
         self.holdings.members().iter().for_each(|holding| holding.release_idle());
     }

@@ -111,6 +111,20 @@ impl Cache {
         }
     }
 
+    /// Leaves out the error of the read, whose advice to delete the entry would destroy the counter.
+    pub(super) fn count_kept_counter(&self, key: &str) {
+        Fallback::UnreadableEntry.count();
+        if let Some(reads) = self.inner.warnings.unreadable.record() {
+            tracing::warn!(
+                tenant = self.tenant(),
+                cache = self.name(),
+                key,
+                reads,
+                "a lookup cannot read a counter, so the counter stays and the computed value is not stored: read it as an integer of 64 bits with the serializer that wrote it, or give the value another key"
+            );
+        }
+    }
+
     /// `unread`: for how long the reply to a claim has waited for its caller.
     pub(super) fn warn_if_late(&self, unread: Duration) {
         if let Some(claims) = (unread >= LATE).then(|| self.inner.warnings.late.record()).flatten() {

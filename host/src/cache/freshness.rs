@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::options::Herd;
 use crate::clock::{Millis, millis};
-use crate::envelope::{EntryHeader, PayloadKind};
+use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, PayloadKind};
 use crate::error::Invalid;
 
 /// The settings that decide when a value is computed again, validated.
@@ -169,7 +169,7 @@ pub(super) fn freshness_at(stored: &[u8], now: u64, early: impl FnOnce(u32) -> u
         EntryHeader { holds: PayloadKind::Failure, .. } => Freshness::Failed,
         EntryHeader { expires: None, .. } => Freshness::Fresh,
         EntryHeader { expires: Some(expires), claim, took, .. } => {
-            let early = if claim.is_none() && took > 0 { early(took) } else { 0 };
+            let early = if claim.is_none() && !matches!(took, 0 | DEFAULT_EXPIRY) { early(took) } else { 0 };
             let due = expires.saturating_sub(early) <= now.saturating_add(MARGIN);
             if due { Freshness::Due { early } } else { Freshness::Fresh }
         }

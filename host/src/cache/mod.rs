@@ -379,10 +379,10 @@ impl Caches {
     /// [pending fills](CacheSettings::fill_in_background), [refreshes](Cache::get_or_refresh_with), and the work of HTTP caches.
     /// Await it before the process exits. A refresh that hangs takes until its [`CacheSettings::refresh_timeout`].
     ///
-    /// Deletions that an outage has failed are tried once more. This does not wait for the end of the outage.
+    /// Deletions that an outage has failed are repeated at once. If the store is still away, they are tried for its
+    /// `response_timeout` and 1 s more.
     pub async fn wait_idle(&self) {
-        self.ongoing.claims.background.wait_idle().await;
-        self.store.deletions.flush().await;
+        Box::pin(self.store.deletions.flush_beside(self.ongoing.claims.background.wait_idle())).await;
     }
 }
 

@@ -11,6 +11,7 @@ use crate::error::{Error, StageKind};
 use crate::glob::Glob;
 use crate::names::{CACHES, is_entry};
 use crate::stage::Stages;
+use crate::store::swept::Swept;
 
 impl Caches {
     /// The same caches on a tenant's account. `name` is what the `for_tenant` of stages gets.
@@ -61,34 +62,51 @@ impl Caches {
 
     /// Deletes the entries, tags and rate limiters of all caches and buckets under the prefix, and returns how many entries there were.
     pub(crate) async fn clear_all(&self) -> Result<u64, Error> {
-        let scan = || {
-            let (prefix, foreign) = (self.prefix.as_str().to_owned(), self.foreign_keys());
-            let chosen = Box::new(move |rest: &str| rest.starts_with(CACHES) || !foreign.is_empty() && foreign.contains(rest));
-            let name = format!("{prefix:?}").into();
-            vec![Deletion::Matching(Arc::new(Matching { name, prefix, hint: Glob::any(), chosen }))]
+        let swept: [Swept; 3] = Default::default();
+        let scans = || {
+            let scan = |what: &str, prefix: String, swept: &Swept, chosen: Box<dyn Fn(&str) -> bool + Send + Sync>| {
+                let name = format!("{:?}", (&prefix, what)).into();
+                Deletion::Matching(Arc::new(Matching { name, prefix, hint: Glob::any(), chosen, swept: swept.clone() }))
+            };
+            let ([of_entries, of_foreign, of_others], foreign) = (&swept, self.foreign_keys());
+            let prefix = format!("{}{CACHES}", self.prefix.as_str());
+            let mut scans = vec![
+                scan("entries", prefix.clone(), of_entries, Box::new(|rest| !is_other(rest))),
+                scan("others", prefix, of_others, Box::new(is_other)),
+            ];
+            if !foreign.is_empty() {
+                let prefix = self.prefix.as_str().to_owned();
+                scans.push(scan("foreign", prefix, of_foreign, Box::new(move |rest| foreign.contains(rest))));
+            }
+            scans
         };
-        self.store.ensure(self.delete_all(), scan).await
+        self.store.ensure(self.delete_all(&swept), scans).await
     }
 
-    async fn delete_all(&self) -> Result<u64, Error> {
+    async fn delete_all(&self, [of_entries, of_foreign, of_others]: &[Swept; 3]) -> Result<u64, Error> {
         self.wait_for_fills().await;
         let (prefix, any) = (format!("{}{CACHES}", self.prefix.as_str()), Glob::any());
         let _invalidation = (self.near.invalidate_under(&prefix), self.ongoing.in_process.invalidate_all(&prefix));
         // The store would count the keys of tags and rate limiters as entries, so they get a scan of their own.
         let has_others = AtomicBool::new(false);
-        let others = |rest: &str| rest.split_once(':').is_some_and(|(_cache, rest)| !is_entry(rest));
         let entries = |rest: &str| {
-            has_others.fetch_or(others(rest), Relaxed);
-            !others(rest)
+            has_others.fetch_or(is_other(rest), Relaxed);
+            !is_other(rest)
         };
-        let mut deleted = self.store.delete_matching(&prefix, &any, &entries).await?;
+        let mut deleted = of_entries.record(self.store.delete_matching(&prefix, &any, &entries)).await?;
         let foreign = self.foreign_keys();
         if !foreign.is_empty() {
-            deleted += self.store.delete_matching(self.prefix.as_str(), &any, &|rest: &str| foreign.contains(rest)).await?;
+            let chosen = |rest: &str| foreign.contains(rest);
+            deleted += of_foreign.record(self.store.delete_matching(self.prefix.as_str(), &any, &chosen)).await?;
         }
         if has_others.load(Relaxed) {
-            self.store.delete_matching(&prefix, &any, &others).await?;
+            of_others.record(self.store.delete_matching(&prefix, &any, &is_other)).await?;
         }
         Ok(deleted)
     }
+}
+
+/// Whether a key, from the name of its cache on, is that of a tag or a rate limiter.
+fn is_other(rest: &str) -> bool {
+    rest.split_once(':').is_some_and(|(_cache, rest)| !is_entry(rest))
 }

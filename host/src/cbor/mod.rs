@@ -11,6 +11,7 @@ mod json;
 mod read;
 mod typed;
 mod values;
+mod wide_integers;
 mod write;
 
 #[doc(hidden)]
@@ -25,6 +26,7 @@ pub use typed::{from_slice, to_vec, unwrap_bytes, wrap_bytes};
 pub(crate) use check::{Counts, check_and_count};
 pub(crate) use read::{Float, Head, Reader};
 pub(crate) use values::ValueFormat;
+pub(crate) use wide_integers::rounded_integer;
 pub(crate) use write::{major, put_head, put_integer, put_simple, put_string};
 
 /// The deepest nesting of arrays, maps and tags. A container without another one inside has depth 1.

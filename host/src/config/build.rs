@@ -186,7 +186,8 @@ fn http_cache(cache: file::HttpCache) -> HttpCacheConfig {
 
 fn quorum(lock: &file::Lock) -> Quorum {
     match lock.quorum {
-        None => Quorum::default(),
+        Some(file::Quorum::Off) => Quorum::Off,
+        None | Some(file::Quorum::One) => Quorum::One,
         Some(file::Quorum::Majority) => Quorum::Majority,
         Some(file::Quorum::All) => Quorum::All,
         Some(file::Quorum::AtLeast(count)) => Quorum::AtLeast(count),

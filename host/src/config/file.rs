@@ -89,6 +89,9 @@ pub(super) struct Store {
     pub(super) sentinel_password_command: Option<Vec<String>>,
     /// Whether a program can start while its store cannot be reached. By default `serve` can. `run` always can.
     pub(super) lazy: Option<bool>,
+    /// Whether to grant locks on a server that may delete them when its memory is full. A second caller can then get a lock that
+    /// is held. By default such a server grants none.
+    pub(super) allow_lock_eviction: Option<bool>,
     /// The start of the names of all locks and caches in the store.
     pub(super) prefix: Option<String>,
     /// The label of this program as a lock holder, shown by `bellwether locks`: one word of at most 64 characters without `@`.
@@ -103,14 +106,16 @@ pub(super) struct Store {
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Lock {
-    /// How many replicas have to confirm a lock of kind quorum: the "majority" of those in service, "all" of them, or a fixed
-    /// number, such as { at-least = 2 }.
+    /// How many of the replicas in service have to confirm each lock: "one", the "majority", "all", or a fixed number, such as
+    /// { at-least = 2 }. With "off", a failover can give a held lock to a second holder. A lock of kind quorum needs at least the majority.
     pub(super) quorum: Option<Quorum>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Quorum {
+    Off,
+    One,
     Majority,
     All,
     AtLeast(NonZeroU32),

@@ -28,6 +28,7 @@ impl ConfiguredStore {
         }
         let builder = StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(store));
         let builder = store.lazy.into_iter().fold(builder, StoreBuilder::lazy);
+        let builder = store.allow_lock_eviction.into_iter().fold(builder, StoreBuilder::allow_lock_eviction);
         Ok(Self { builder, url_env: store.url_env.clone(), secrets, is_named })
     }
 

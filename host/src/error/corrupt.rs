@@ -107,7 +107,7 @@ pub enum Corrupt {
     },
     /// A guest has reported that it cannot decode the value.
     #[error(
-        "the value of the entry {key:?} does not fit the guest's type: delete the entry, or give the cache a new `version`. If that does not help, the serializer returns another form than the guest writes: the Protobuf stage needs `form = \"prost\"` for the structs of prost"
+        "the value of the entry {key:?} does not fit the guest's type. Read a counter as an integer of 64 bits. Delete any other entry, or give the cache a new `version`. If that does not help, the serializer returns another form than the guest writes: the Protobuf stage needs `form = \"prost\"` for the structs of prost"
     )]
     OtherType {
         /// The guest's key.

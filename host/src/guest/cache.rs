@@ -234,7 +234,7 @@ async fn set(
     let bytes = sizes(entries.iter().map(|(key, value)| key.len() + value.len())) + size(content.as_ref()) + text_sizes(&tags);
     let call = Call::begin(&mut guest, &this, bytes)?;
     let entries: List<_> = entries.into_iter().map(|(key, value)| (key, Bytes::from(value))).collect();
-    call.perform(|cache| async move {
+    call.perform_write(|cache| async move {
         contract::set(&cache, entries, content.as_deref(), WriteOptions { expire: time(expire), tags: &tags }).await
     })
     .await
@@ -260,22 +260,22 @@ async fn delete(
     EntryOptions { content, .. }: EntryOptions,
 ) -> Result<u64, Failure> {
     let call = Call::begin(&mut guest, &this, text_sizes(&keys) + size(content.as_ref()))?;
-    call.perform(|cache| async move { contract::delete(&cache, &keys, content.as_deref()).await }).await
+    call.perform_write(|cache| async move { contract::delete(&cache, &keys, content.as_deref()).await }).await
 }
 
 async fn delete_pattern(mut guest: Caller<'_>, this: Resource<CacheEntry>, pattern: String) -> Result<u64, Failure> {
     let call = Call::begin(&mut guest, &this, pattern.len())?;
-    call.perform(|cache| async move { cache.delete_pattern(&pattern).await }).await
+    call.perform_write(|cache| async move { cache.delete_pattern(&pattern).await }).await
 }
 
 async fn clear(mut guest: Caller<'_>, this: Resource<CacheEntry>) -> Result<u64, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
-    call.perform(|cache| async move { cache.clear().await }).await
+    call.perform_write(|cache| async move { cache.clear().await }).await
 }
 
 async fn invalidate_tag(mut guest: Caller<'_>, this: Resource<CacheEntry>, tag: String) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, tag.len())?;
-    call.perform(|cache| async move { cache.invalidate_tag(&tag).await }).await
+    call.perform_write(|cache| async move { cache.invalidate_tag(&tag).await }).await
 }
 
 async fn revise(
@@ -301,7 +301,7 @@ async fn commit(
     let bytes = text_sizes(&tags) + if let Change::Set(value) = &change { value.len() } else { 0 };
     let revision = guest.with(|view| view.shared(&this)).map_err(Failure::Trap)?;
     let call = guest.with(|view| Call::on(&view, Arc::clone(&revision), bytes)).inspect_err(|_| revision.end())?;
-    let committed = call.perform(|revision| async move {
+    let committed = call.perform_write(|revision| async move {
         contract::commit(&revision, change.into(), WriteOptions { expire: time(expire), tags: &tags }).await
     });
     Ok(match committed.await? {
@@ -328,7 +328,7 @@ async fn apply(
 ) -> Result<Applied, Failure> {
     let value = if let Operation::SetIfAbsent(value) = &operation { value.len() } else { 0 };
     let call = Call::begin(&mut guest, &this, key.len() + value + size(content.as_ref()) + text_sizes(&tags))?;
-    let applied = call.perform(|cache| async move {
+    let applied = call.perform_write(|cache| async move {
         contract::apply(&cache, &key, content.as_deref(), operation.into(), WriteOptions { expire: time(expire), tags: &tags })
             .await
     });

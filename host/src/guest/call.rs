@@ -12,6 +12,7 @@ use super::quota::{CallShare, Share};
 use super::rights::Granted;
 use super::view::BellwetherCtxView;
 use crate::error::{Error, Limit};
+use crate::lock::overload::call::record_effect;
 
 /// A resource in the guest's table: the native object, and its share of the quota.
 #[derive(Debug)]
@@ -116,6 +117,16 @@ impl<N: Granted> Call<N> {
     {
         let Self { native, share, executor } = self;
         perform_boxed(executor, Some(share), Box::pin(work(native)))
+    }
+
+    /// The same for a write. An overloaded lock then lets the guest finish, even if its client has left.
+    pub(super) fn perform_write<A, F>(self, work: impl FnOnce(Arc<N>) -> F) -> impl Future<Output = Result<A, Failure>> + Send
+    where
+        A: Send + 'static,
+        F: Future<Output = Result<A, Error>> + Send + 'static,
+    {
+        record_effect();
+        self.perform(work)
     }
 }
 

@@ -14,6 +14,7 @@ use super::quota::{LockUse, Share};
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::clock::{self, millis};
 use crate::lock::contract::{self, AnyGuard, AnyLock, Class};
+use crate::lock::overload::call::{in_current_call, record_effect};
 use crate::lock::own_holds::OwnHold;
 
 /// A lock in the guest's table.
@@ -66,7 +67,11 @@ async fn acquire(mut guest: Caller<'_>, this: Resource<LockEntry>, wait: Wait) -
     let _observed = if matches!(wait, Wait::None) { None } else { guest.observe_lock_wait(&call.native) };
     let own = own_hold(&mut guest, &call.native, wait.into());
     let wait = own.as_ref().map_or(wait.into(), |own| own.wait);
-    match (call.perform_waiting(&mut guest, move |lock| async move { lock.acquire(wait).await }).await?, own) {
+    // The first poll of a call is always part of the guest's own.
+    let acquire = move |lock: Arc<AnyLock>| {
+        in_current_call(async move { lock.acquire(wait).await.inspect(|guard| guard.iter().for_each(|_| record_effect())) })
+    };
+    match (call.perform_waiting(&mut guest, acquire).await?, own) {
         (Some(guard), _) => guest.with(|mut view| view.insert(guard, reserved)).map(Some),
         (None, Some(own)) => Err(own.into_error().into()),
         (None, None) => Ok(None),

@@ -19,7 +19,7 @@ use super::stake::{Stake, TakeBacks};
 use super::time_limit::TimeLimit;
 use super::wait_queue::queue::HandoffOffer;
 use super::wait_queue::{DirectAttempt, FullLease, TokenInUse, WaiterHandle, Wakeup};
-use super::{Lock, metrics, runtime};
+use super::{Kind, Lock, metrics, runtime};
 use crate::clock::{Millis, Wait, after};
 use crate::error::{Error, Limit, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::store::{AcquireRequest, Attempt, QueueMode, Route, Token};
@@ -41,12 +41,7 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
         let outcome = call.run(pin!(acquire_with_token(lock, &token, &limit, ticket))).await;
         match outcome {
             Ok(Break(result)) => return result,
-            Ok(Continue(())) => {
-                let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
-                failures += 1;
-                let pause = after(Instant::now(), back_off(failures, random()));
-                sleep_until(limit.deadline.map_or(pause, |deadline| deadline.min(pause))).await;
-            }
+            Ok(Continue(error)) => Box::pin(pause_after(lock, error, &mut failures, &limit)).await,
             Err((taken_over, _)) => {
                 take_backs.count(taken_over);
                 limit = limit.resumed(store, Instant::now());
@@ -55,19 +50,27 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
     }
 }
 
+/// Pauses before the next attempt, for longer after each failure. Meanwhile, the error is shown as the reason of the wait.
+pub(super) async fn pause_after(lock: &Lock, error: Error, failures: &mut u32, limit: &TimeLimit) {
+    let _shown_while_waiting = lock.retry_error.set(error);
+    *failures += 1;
+    let pause = after(Instant::now(), back_off(*failures, random()));
+    sleep_until(limit.deadline.map_or(pause, |deadline| deadline.min(pause))).await;
+}
+
 /// Continues if too few replicas have the lock. The futures that a free lock does not need are boxed, to keep this one small.
 async fn acquire_with_token(
     lock: &Lock,
     token: &Token,
     limit: &TimeLimit,
     ticket: Ticket<Stake>,
-) -> ControlFlow<Result<Option<Guard>, Error>> {
+) -> ControlFlow<Result<Option<Guard>, Error>, Error> {
     let store = lock.shared.queues.store();
     let mut pending = match PendingAcquire::new(lock, token.clone(), Some(ticket)) {
         Ok(pending) => pending,
         Err(error) => return Break(Err(error)),
     };
-    pending.quorum_token = lock.options.quorum.map(|_| token);
+    pending.quorum_token = (lock.options.kind() == Kind::Quorum).then_some(token);
     let obtained = limit.bound(store, pin!(pending.obtain(limit))).await;
     let (fence, lease) = match obtained {
         Ok(Some(obtained)) => obtained,
@@ -79,7 +82,7 @@ async fn acquire_with_token(
         }
         Err(error) => return Break(Err(error)),
     };
-    if lock.options.quorum.is_none() {
+    if pending.confirm_target().needs_no_replica() {
         return Break(Ok(pending.into_guard(fence, lease)));
     }
     // Replicas can take long, and the queue does not know that they are asked.
@@ -90,12 +93,42 @@ async fn acquire_with_token(
     }
     // Not in the background: after an error, this process may be about to end.
     let _ = limit.bound(store, Box::pin(pending.release_now().map(Ok)).as_mut()).await;
-    let is_over = limit.is_over();
-    match confirmed {
-        Err(error) if is_over || !may_pass(&error) => Break(Err(error)),
-        Ok(_) if is_over => Break(Ok(None)),
-        Ok(_) | Err(_) => Continue(()),
+    without_quorum(lock, confirmed.err(), limit)
+}
+
+/// How an acquire goes on after it has released a lock that too few replicas had.
+pub(super) fn without_quorum<G>(
+    lock: &Lock,
+    error: Option<Error>,
+    limit: &TimeLimit,
+) -> ControlFlow<Result<Option<G>, Error>, Error> {
+    match error {
+        Some(error) if limit.is_over() || !may_pass(&error) => Break(Err(error)),
+        None if limit.is_over() => Break(Ok(None)),
+        error => Continue(error.unwrap_or_else(|| no_quorum(lock))),
     }
+}
+
+/// The lease that enough replicas have. See [`confirm`] for the outcome if too few have it in time.
+pub(super) async fn confirm_lease(
+    target: ConfirmTarget<'_>,
+    token: &Token,
+    limit: &TimeLimit,
+    lease: Lease,
+    early: Option<EarlyPoll<'_>>,
+) -> Result<Option<Lease>, Error> {
+    let time = ConfirmTime::new(limit.wait, limit.deadline, lease.ends(), Instant::now());
+    let seen = confirm(target, token, lease.ends(), time, early).await;
+    if matches!(seen, Ok(None) | Err(Error::Unavailable(Unavailable { why: UnavailableReason::Unconfirmed(_), .. }))) {
+        metrics::no_quorum();
+    }
+    Ok(seen?.map(|seen| lease.cut_to(seen)))
+}
+
+/// A request about a lock that was sent by `route`.
+pub(super) fn confirm_target(lock: &Lock, route: Option<Route>, token_is_new: bool) -> ConfirmTarget<'_> {
+    let Lock { shared, keys, options, owner, .. } = lock;
+    ConfirmTarget { tenant: owner.label(), store: shared.queues.store(), lock: keys, demand: options.demand, route, token_is_new }
 }
 
 /// Whether a wait continues after this error. A full store has room again when entries or leases expire.
@@ -130,7 +163,7 @@ fn gone(lock: &Lock) -> Error {
     NotHeld { lock: lock.name().to_owned(), why: LossReason::Gone }.into()
 }
 
-fn no_quorum(lock: &Lock) -> Error {
+pub(super) fn no_quorum(lock: &Lock) -> Error {
     Unavailable { store: lock.shared.queues.store().address().to_owned(), why: UnavailableReason::NoQuorum }.into()
 }
 
@@ -195,7 +228,7 @@ impl<'a> PendingAcquire<'a> {
     fn start_request(&mut self) {
         self.sent = Instant::now();
         self.token_is_new = self.exposure == Exposure::Nothing;
-        self.route = route(self.lock.shared.queues.store(), &self.lock.keys, self.lock.options.quorum);
+        self.route = route(self.lock.shared.queues.store(), &self.lock.keys, self.lock.options.demand);
     }
 
     fn token(&self) -> Result<Token, Error> {
@@ -228,7 +261,7 @@ impl<'a> PendingAcquire<'a> {
                     Err(error) => return Err(error),
                 }
             }
-            let grant = match Box::pin(self.wait_for_turn(direct, queueing, limit.deadline)).await {
+            let grant = match Box::pin(self.wait_for_turn(direct, queueing, limit.deadline)).await? {
                 Some(Wakeup::Granted { fence, sent, left }) => Some((fence, self.lease_of_grant(fence, sent, left))),
                 Some(Wakeup::HandedOff { fence, sent }) => self.lease_of_handoff(sent).map(|lease| (fence, lease)),
                 Some(Wakeup::TakenBack) => {
@@ -239,9 +272,9 @@ impl<'a> PendingAcquire<'a> {
                 Some(Wakeup::Failed(error)) => return Err(error),
                 None => return self.last_error().map_or(Ok(None), Err),
             };
-            // Replicas are asked about a full lease. One that knows only the short grant would end the lock too soon.
+            // The replicas of a quorum have to show a full lease. One that knows only the short grant would end the lock too soon.
             if let Some((fence, lease)) =
-                grant.filter(|(_, lease)| !lease.is_over(Instant::now()) && lock.options.quorum.is_none())
+                grant.filter(|(_, lease)| !lease.is_over(Instant::now()) && lock.options.kind() == Kind::Simple)
             {
                 if lease.is_confirmed() || lock.options.handoff_lease == HandoffLease::Granted {
                     return Ok(Some((fence, lease)));
@@ -328,10 +361,12 @@ impl<'a> PendingAcquire<'a> {
         direct: Option<DirectAttempt<'_>>,
         queueing: QueueMode,
         deadline: Option<Instant>,
-    ) -> Option<Wakeup> {
-        let (request, ticket) = (self.request.clone()?, self.ticket.as_ref()?);
+    ) -> Result<Option<Wakeup>, Error> {
+        let (Some(request), Some(ticket)) = (self.request.clone(), self.ticket.as_ref()) else { return Ok(None) };
         let Lock { shared, keys, options, .. } = self.lock;
         let token = request.token.clone();
+        // A grant comes from the server of this route, unless the connection ends first.
+        self.route = route(shared.queues.store(), keys, options.demand);
         // Before it joins, because the queue ends the rest when the waiter's turn comes.
         let may_have_lease = self.exposure == Exposure::Lease || self.holds_others || token.has_stray_request();
         ticket.set_phase(if may_have_lease { Phase::Due } else { Phase::Resting });
@@ -357,11 +392,20 @@ impl<'a> PendingAcquire<'a> {
                 () = report, if reports => waiter.wakeup().await,
             }
         };
-        let wakeup = match deadline {
-            None => Some(turn.await),
-            Some(deadline) => timeout_at(deadline, turn).await.ok(),
+        let turn = async {
+            match deadline {
+                None => Some(turn.await),
+                Some(deadline) => timeout_at(deadline, turn).await.ok(),
+            }
         };
-        let wakeup = wakeup.or_else(|| waiter.try_wakeup());
+        #[cfg(any(feature = "component", test))]
+        let outcome = super::overload::wait(self.lock, deadline, &self.runtime, pin!(turn)).await;
+        #[cfg(not(any(feature = "component", test)))]
+        let outcome: Result<_, Error> = Ok(turn.await);
+        let wakeup = match outcome {
+            Ok(Some(wakeup)) => Some(wakeup),
+            ended => waiter.try_wakeup().map_or(ended, |wakeup| Ok(Some(wakeup)))?,
+        };
         // A waiter that was woken has left the local queue. It can still have a place in the store's queue, even if it failed.
         if let Some(wakeup) = &wakeup {
             // A fair waiter is asked for wherever it stands.
@@ -371,7 +415,7 @@ impl<'a> PendingAcquire<'a> {
             self.exposure = Exposure::Lease;
             ticket.set_phase(Phase::Working);
         }
-        wakeup
+        Ok(wakeup)
     }
 
     /// The last error, if the store has not answered since.
@@ -384,16 +428,20 @@ impl<'a> PendingAcquire<'a> {
         Lease::new(length, length.map(Millis::duration), self.sent, now)
     }
 
-    /// The fence, and the lease that enough replicas have. `None` unless more than half of it is left: replicas that take longer
-    /// could not confirm a renewal in time either.
+    /// The fence, and the lease that enough replicas have. `None` if it has ended. A lock of kind quorum needs more than half of it:
+    /// replicas that take longer could not confirm a renewal in time either.
     async fn reach_quorum(&mut self, limit: &TimeLimit, fence: u64, lease: Lease) -> Result<Option<(u64, Lease)>, Error> {
         let (lock, mut fence, mut confirmed) = (self.lock, fence, self.confirm_with_replicas(limit, lease).await?);
+        let is_too_short = |lease: Lease| match lock.options.kind() {
+            Kind::Simple => lease.is_over(Instant::now()),
+            Kind::Quorum => lease.has_used(2, Instant::now()),
+        };
         // They may have been slow only once, as while connections were opened.
-        if confirmed.is_some_and(|lease| limit.asks_again(&lease, Instant::now()) || lease.has_used(2, Instant::now())) {
+        if confirmed.is_some_and(|lease| limit.asks_again_after_replicas(&lease, Instant::now())) {
             let Some((again, lease)) = Box::pin(self.take(limit)).await? else { return Ok(None) };
             (fence, confirmed) = (again, self.confirm_with_replicas(limit, lease).await?);
         }
-        if confirmed.is_some_and(|lease| lease.has_used(2, Instant::now())) {
+        if confirmed.is_some_and(is_too_short) {
             metrics::no_quorum();
             tracing::warn!(
                 tenant = lock.owner.label(),
@@ -405,20 +453,12 @@ impl<'a> PendingAcquire<'a> {
         Ok(confirmed.map(|lease| (fence, lease)))
     }
 
-    /// The lease that enough replicas have; `None` if too few hold the lock in time. A lock that is not of kind quorum keeps its lease.
     async fn confirm_with_replicas(&mut self, limit: &TimeLimit, lease: Lease) -> Result<Option<Lease>, Error> {
-        let time = ConfirmTime::new(limit.wait, limit.deadline, lease.ends(), Instant::now());
-        let seen = confirm(self.confirm_target(), &self.token()?, lease.ends(), time, self.early_poll.take()).await?;
-        if seen.is_none() {
-            metrics::no_quorum();
-        }
-        Ok(seen.map(|seen| lease.cut_to(seen)))
+        confirm_lease(self.confirm_target(), &self.token()?, limit, lease, self.early_poll.take()).await
     }
 
     fn confirm_target(&self) -> ConfirmTarget<'a> {
-        let Lock { shared, keys, options, owner, .. } = self.lock;
-        let (store, tenant) = (shared.queues.store(), owner.label());
-        ConfirmTarget { tenant, store, lock: keys, quorum: options.quorum, route: self.route, token_is_new: self.token_is_new }
+        confirm_target(self.lock, self.route, self.token_is_new)
     }
 
     /// Releases the lock now. If the outcome is not known, the background repeats it.

@@ -94,7 +94,7 @@ impl Guard {
     ///
     /// # Errors
     /// [`Error::NotHeld`] if the lock was lost; [`Error::Unavailable`] if the store cannot be reached, or if too few replicas
-    /// confirm the time for a lock of kind quorum: the time may or may not have been added then; [`Error::Invalid`] if `by` is
+    /// confirm it: the time may or may not have been added then; [`Error::Invalid`] if `by` is
     /// under 1 ms or over 100 years.
     pub async fn extend(&self, by: Duration) -> Result<(), Error> {
         let by = Millis::new("extension", by)?;
@@ -197,6 +197,13 @@ impl Guard {
     #[must_use]
     pub fn loss(&self) -> Option<LossReport> {
         self.held.loss(Instant::now())
+    }
+
+    /// Since when and why renewals fail, while the lock is still held. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn renewal_failure(&self) -> Option<String> {
+        self.held.renewal_failures().map(|failures| failures.to_string())
     }
 
     /// Releases the lock now. If the store cannot be reached, or if the future is dropped or no longer polled, the release continues

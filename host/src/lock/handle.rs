@@ -66,7 +66,11 @@ impl Settings {
     fn options(self) -> LockOptions {
         let Self { options, lease, no_lease, renew, fair, retry, quorum } = self;
         LockOptions {
-            kind: if quorum.is_some() { Kind::Quorum } else { options.kind },
+            kind: if quorum.is_some_and(|quorum| !matches!(quorum, Quorum::Off | Quorum::One)) {
+                Kind::Quorum
+            } else {
+                options.kind
+            },
             lease: if no_lease { None } else { lease.or(options.lease) },
             renew: renew.unwrap_or(options.renew && !no_lease),
             fair: fair.unwrap_or(options.fair),
@@ -96,7 +100,7 @@ impl Locks {
 
     /// A read-write lock, to be acquired for reading, along with other readers.
     ///
-    /// It is independent of the lock and the semaphore of the same name, and cannot have a quorum. Waiters are served in the order in
+    /// It excludes the lock and the semaphore of the same name, and cannot be of kind quorum. Waiters are served in the order in
     /// which they came, over all processes, so neither readers nor writers starve. [`LockOptions::fair`](field@LockOptions::fair) says
     /// how many waiters of one process have a place in that order.
     ///
@@ -113,7 +117,7 @@ impl Locks {
     /// One of the `of` permits of a semaphore.
     ///
     /// Each permit has a lease of its own, so the permits of a holder that died come back by themselves. Waiters are served in order,
-    /// as those of a [read-write lock](Locks::read_lock) are. A semaphore cannot have a quorum.
+    /// as those of a [read-write lock](Locks::read_lock) are. A semaphore cannot be of kind quorum.
     ///
     /// Everybody should pass the same number, because the store keeps none. Each caller gets a permit when fewer than its own number
     /// are taken. A waiter with a smaller number is not overtaken by those behind it.
@@ -139,7 +143,7 @@ impl Locks {
 
     /// The locks of several names, to be acquired together: all of them or none.
     ///
-    /// It has from 1 to 100 names, and cannot have a quorum. A repeated name counts once, and the order does not matter. In a Redis
+    /// It has from 1 to 100 names, and cannot be of kind quorum. A repeated name counts once, and the order does not matter. In a Redis
     /// Cluster, all names have to be in one slot, as names with the same hash tag are.
     ///
     /// ```
@@ -204,7 +208,7 @@ impl<L> LockHandle<L> {
         self.set(|settings| settings.retry = Some(retry))
     }
 
-    /// Makes it a lock of [`Kind::Quorum`]: this many replicas have to hold it too before it counts as acquired.
+    /// How many replicas have to hold it too before it counts as acquired. More than [`Quorum::One`] makes it a lock of [`Kind::Quorum`].
     pub fn quorum(self, quorum: Quorum) -> Self {
         self.set(|settings| settings.quorum = Some(quorum))
     }
@@ -310,6 +314,7 @@ impl LockHandle {
     }
 
     /// Whether the lock is held at the moment: by a reader or a writer if it is a read-write lock, or any permit of a semaphore.
+    /// A lock of another type with the same name counts too.
     ///
     /// # Errors
     /// As of [`LockHandle::acquire`].
@@ -326,8 +331,7 @@ impl LockHandle {
     /// without an answer, the token stays valid if the store has not received the request; otherwise the lock is released in the
     /// background.
     ///
-    /// A lock of [`Kind::Quorum`] is released if too few replicas know of the new holder after a second, or after half of the
-    /// time that is left.
+    /// The lock is released if too few replicas know of the new holder after about a second.
     ///
     /// # Errors
     /// [`Error::NotHeld`] if the token does not hold this lock (any more); [`Error::Invalid`] if it is not a token, outside of a tokio

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
-use super::{Locks, metrics};
+use super::{Confirmation, Locks, Quorum, metrics};
 use crate::error::Error;
 use crate::names::{LockKeys, LockType};
 use crate::store::{BreakOutcome, HolderInfo, LockInfo, LockSelection};
@@ -65,6 +65,19 @@ impl HeldLock {
 }
 
 impl Locks {
+    /// The address of each primary, and how its replicas confirm locks. It is empty for a store that cannot have replicas, and with
+    /// [`Quorum::Off`].
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if a primary does not answer.
+    pub async fn confirmations(&self) -> Result<Vec<(String, Confirmation)>, Error> {
+        self.owner.charge(1)?;
+        match self.shared.queues.store().replicas().filter(|_| self.quorum != Quorum::Off) {
+            Some(replicas) => replicas.confirmations().await,
+            None => Ok(Vec::new()),
+        }
+    }
+
     /// The locks under the prefix that are held, by name.
     ///
     /// They are inspected one after the other while they change, in bounded batches on every node. A plain lock that only other

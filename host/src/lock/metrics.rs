@@ -9,6 +9,7 @@
 //! | `bellwether_lock_renewals_total` | counter | `outcome` | renewals by the watchdog, counted for each lock |
 //! | `bellwether_lock_grants_total` | counter | `by` | locks that were granted to a waiter of this process without a request of its own |
 //! | `bellwether_lock_quorum_failures_total` | counter | | locks that were acquired and released again, because too few replicas had them in time |
+//! | `bellwether_lock_refusals_total` | counter | | waits for an overloaded lock that were ended before their call's deadline |
 //! | `bellwether_lock_broken_total` | counter | | locks that this process broke |
 //!
 //! - `kind`: `simple` or `quorum` for a lock; `reader` or `writer` for a read-write lock; `semaphore` for a permit; `several` for
@@ -45,6 +46,7 @@ const LOST: &str = "bellwether_lock_lost_total";
 const RENEWALS: &str = "bellwether_lock_renewals_total";
 const GRANTS: &str = "bellwether_lock_grants_total";
 const QUORUM_FAILURES: &str = "bellwether_lock_quorum_failures_total";
+const REFUSALS: &str = "bellwether_lock_refusals_total";
 const BROKEN: &str = "bellwether_lock_broken_total";
 
 /// Describes the metrics to the recorder. [`super::Locks::new`] does that too; call this if the recorder is installed later.
@@ -61,6 +63,7 @@ pub fn describe() {
             Unit::Count,
             "locks that were acquired and released again, because too few replicas had them in time"
         );
+        describe_counter!(REFUSALS, Unit::Count, "waits for an overloaded lock that were ended early");
         describe_counter!(BROKEN, Unit::Count, "locks that this process broke");
     }
 }
@@ -221,6 +224,12 @@ pub(super) fn granted() {
 /// Counts a lock that was released again because too few replicas had it in time.
 pub(super) fn no_quorum() {
     to_recorders!(counter!(QUORUM_FAILURES).increment(1));
+}
+
+/// Counts a wait for an overloaded lock that was ended early.
+#[cfg(any(feature = "component", test))]
+pub(super) fn refused() {
+    to_recorders!(counter!(REFUSALS).increment(1));
 }
 
 /// Counts a lock that this process broke.

@@ -63,6 +63,8 @@ pub use crate::clock::Wait;
 #[doc(inline)]
 pub use crate::names::{Holder, LockType};
 pub use crate::store::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo};
+#[doc(inline)]
+pub use crate::store::{Confirmation, Quorum};
 
 mod acquire;
 mod background;
@@ -78,6 +80,9 @@ mod long_wait;
 pub mod metrics;
 mod multi;
 mod options;
+// Only the calls of guests have deadlines.
+#[cfg(any(feature = "component", test))]
+pub(crate) mod overload;
 #[cfg(feature = "component")]
 pub(crate) mod own_holds;
 mod owner;
@@ -96,7 +101,6 @@ pub use inspect::HeldLock;
 pub use lease::loss::LossReport;
 pub use multi::{MultiGuard, MultiLock};
 pub use options::{Kind, LockOptions};
-pub use quorum::Quorum;
 pub use wait_reason::WaitReason;
 
 /// The locks of one store. Clones are cheap, and share the work in the background.
@@ -121,6 +125,8 @@ struct Shared {
     background: Background,
     watchdog: Watchdog,
     long_waits: MentionedNames,
+    #[cfg(any(feature = "component", test))]
+    loads: overload::Loads,
     /// The holds that [`Locks::break_leftovers`] could take for leftovers.
     long_holds: WeakSet<HeldState>,
 }
@@ -133,12 +139,20 @@ impl Locks {
         let queues = WaitQueues::new(store);
         let background = Background::new(queues.clone());
         let (watchdog, long_waits) = (Watchdog::default(), MentionedNames::default());
-        let shared = Shared { background, queues, watchdog, long_waits, long_holds: WeakSet::default() };
+        let shared = Shared {
+            background,
+            queues,
+            watchdog,
+            long_waits,
+            #[cfg(any(feature = "component", test))]
+            loads: overload::Loads::default(),
+            long_holds: WeakSet::default(),
+        };
         Self {
             shared: Arc::new(shared),
             prefix: Arc::default(),
             cache_keys: KeyPrefixes::default(),
-            quorum: Quorum::default(),
+            quorum: Quorum::One,
             holder: Holder::default(),
             owner: Owner::default(),
             classes: Classes::default(),
@@ -159,7 +173,7 @@ impl Locks {
         Self { cache_keys: self.cache_keys.and(key_prefixes), ..self.clone() }
     }
 
-    /// Sets how many replicas have to hold a lock of [`Kind::Quorum`]. Default: a majority.
+    /// Sets how many replicas in service have to hold each lock. Default: one, and a majority for a lock of [`Kind::Quorum`].
     #[must_use]
     pub fn with_quorum(&self, quorum: Quorum) -> Self {
         Self { quorum, ..self.clone() }
@@ -204,9 +218,12 @@ impl Locks {
 
     /// Checks the name and the options, and sends nothing.
     pub(crate) fn open_lock(&self, name: &str, mode: LockMode, options: LockOptions) -> Result<Lock, Error> {
-        let options =
-            if mode.is_alone() { ValidatedOptions::parse(options, self.quorum)? } else { ValidatedOptions::shared(options)? };
-        if options.quorum.is_some() && self.shared.queues.store().replicas().is_none() {
+        let options = if mode.is_alone() {
+            ValidatedOptions::parse(options, self.quorum)?
+        } else {
+            ValidatedOptions::shared(options, self.quorum)?
+        };
+        if options.kind() == Kind::Quorum && self.shared.queues.store().replicas().is_none() {
             return Err(Invalid::NoReplicas { store: self.shared.queues.store().address().to_owned() }.into());
         }
         self.open_mode(name, mode, options)
@@ -228,7 +245,8 @@ impl Locks {
         self.check_apart_from_caches(name)?;
         let keys = Arc::new(LockKeys::with_mode(&self.prefix, name, mode)?);
         let (shared, retry_error) = (Arc::clone(&self.shared), Arc::default());
-        let options = ValidatedOptions { handoff_lease: self.handoff_lease, ..options };
+        let demand = options.demand.filter(|_| self.shared.queues.store().replicas().is_some());
+        let options = ValidatedOptions { handoff_lease: self.handoff_lease, demand, ..options };
         Ok(Lock { shared, keys, options, holder: self.holder.clone(), owner: self.owner.clone(), member: None, retry_error })
     }
 
@@ -275,11 +293,11 @@ impl Lock {
     /// store cannot be reached, it retries until `wait` is over. If the first attempt is still under way then, it is awaited, for
     /// at most the store's time-outs.
     ///
-    /// A lock of [`Kind::Quorum`] is released and tried again while too few replicas hold it, and the result is `None` if they
-    /// still do not when `wait` is over. Without a wait, they have up to a second, and at most half of the lease.
+    /// The lock is released and tried again while too few replicas hold it. If they still do not when `wait` is over, the result
+    /// is an error, or `None` for a lock of [`Kind::Quorum`]. Without a wait, they have about a second.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the store cannot be reached by the end of `wait`; [`Error::Limit`] if the store is full;
+    /// [`Error::Unavailable`] if the store or its replicas cannot be reached by the end of `wait`; [`Error::Limit`] if the store is full;
     /// [`Error::Invalid`] outside of a tokio runtime, if the lock's key holds something that is no lock, or if the store has too
     /// few replicas for the quorum.
     pub async fn acquire(&self, wait: Wait) -> Result<Option<Guard>, Error> {

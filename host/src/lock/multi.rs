@@ -8,26 +8,28 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all, select_all};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::Instrument;
 
-use super::acquire::{Exposure, PendingAcquire, WITHDRAWAL_TIME, may_pass};
+use super::acquire::{
+    Exposure, PendingAcquire, WITHDRAWAL_TIME, confirm_lease, confirm_target, may_pass, no_quorum, pause_after, without_quorum,
+};
 use super::guard::while_not_lost;
 use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::long_wait::LockWaiter;
-use super::options::{HandoffLease, ValidatedOptions};
+use super::options::{HandoffLease, INSTEAD_OF_KIND_QUORUM, ValidatedOptions};
+use super::quorum::route;
 use super::stake::{Stake, TakeBacks};
 use super::time_limit::TimeLimit;
 use super::wait_queue::TokenInUse;
 use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, WaitReason, metrics, runtime};
-use crate::clock::{Millis, Wait, after};
+use crate::clock::{Millis, Wait};
 use crate::error::{Error, Invalid, Limit, LossReason};
 use crate::names::{LockKeys, LockMode};
 use crate::spans::{self, ErrorType as _, step_span};
-use crate::store::{AcquireRequest, AttemptAll, Store, Token};
+use crate::store::{AcquireRequest, AttemptAll, Route, Store, Token};
 use crate::telemetry::long_wait::watch;
-use crate::util::backoff::{back_off, random};
 use crate::util::supervisor::Ticket;
 
 /// The most names that one lock can have.
@@ -49,7 +51,9 @@ impl MultiLock {
     /// Checks the names and the options, and sends nothing.
     pub(super) fn open(locks: &Locks, names: &[String], options: LockOptions) -> Result<Self, Error> {
         if options.kind == Kind::Quorum {
-            return Err(Invalid::NotYet { what: "a lock over several names of kind quorum", instead: "use kind simple" }.into());
+            return Err(
+                Invalid::NotYet { what: "a lock over several names of kind quorum", instead: INSTEAD_OF_KIND_QUORUM }.into()
+            );
         }
         let options = ValidatedOptions { among_several: true, ..ValidatedOptions::parse(options, locks.quorum)? };
         let mut opened: Vec<Lock> = Vec::new();
@@ -193,6 +197,13 @@ impl MultiGuard {
         self.guards.iter().find_map(Guard::loss)
     }
 
+    /// As [`Guard::renewal_failure`], for any of its locks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn renewal_failure(&self) -> Option<String> {
+        self.guards.iter().find_map(Guard::renewal_failure)
+    }
+
     /// Releases all locks now. If the store cannot be reached, the release continues in the background, as that of
     /// [`Guard::release`] does.
     ///
@@ -207,7 +218,7 @@ impl MultiGuard {
 /// Acquires all locks; see [`MultiLock::acquire`].
 async fn acquire(locks: &[Lock], wait: Wait) -> Result<Option<MultiGuard>, Error> {
     let (first, others) = locks.split_first().ok_or(Invalid::NoNames)?;
-    let (store, mut take_backs) = (first.shared.queues.store(), TakeBacks::default());
+    let (store, mut failures, mut take_backs) = (first.shared.queues.store(), 0, TakeBacks::default());
     let mut limit = TimeLimit::new(wait, store, Instant::now());
     // The locks that it has must not end while it waits for the others.
     let renewed: Vec<_> = locks.iter().map(renewed).collect();
@@ -218,7 +229,8 @@ async fn acquire(locks: &[Lock], wait: Wait) -> Result<Option<MultiGuard>, Error
         let outcome = call.run(pin!(pending.finish(store, &limit))).await;
         match outcome {
             Ok(Break(result)) => return result,
-            Ok(Continue(())) => {}
+            Ok(Continue(Some(error))) => pause_after(first, error, &mut failures, &limit).await,
+            Ok(Continue(None)) => {}
             Err((taken, _)) => {
                 take_backs.count(taken);
                 limit = limit.resumed(store, Instant::now());
@@ -250,6 +262,8 @@ struct PendingAcquireAll<'a> {
     request: AcquireRequest,
     fair: bool,
     runtime: Handle,
+    /// The route of the last attempt at all locks, if replicas are to be asked about it.
+    route: Option<Route>,
     /// The locks that it has, acquired one after the other.
     held: Vec<Guard>,
     /// The locks that it does not have yet.
@@ -273,18 +287,23 @@ impl<'a> PendingAcquireAll<'a> {
             request,
             fair: first.fair,
             runtime,
+            route: None,
             held: Vec::new(),
             remaining,
             ticket,
         })
     }
 
-    /// Continues if the acquire needs a new token.
-    async fn finish(mut self, store: &dyn Store, limit: &TimeLimit) -> ControlFlow<Result<Option<MultiGuard>, Error>> {
+    /// Continues if the acquire needs a new token, and with an error if it should pause first.
+    async fn finish(
+        mut self,
+        store: &dyn Store,
+        limit: &TimeLimit,
+    ) -> ControlFlow<Result<Option<MultiGuard>, Error>, Option<Error>> {
         let obtained = limit.bound(store, pin!(self.obtain(limit))).await;
         let result = match obtained {
-            Ok(Obtained::All(fence, lease)) => return Break(Ok(Some(self.into_guard(fence, lease)))),
-            Ok(Obtained::OneWasLost) => return Continue(()),
+            Ok(Obtained::All(fence, lease)) => return Box::pin(self.replicate(limit, fence, lease)).await.map_continue(Some),
+            Ok(Obtained::OneWasLost) => return Continue(None),
             Ok(Obtained::TimeIsUp) => Ok(None),
             // The background waits for a store that is away.
             Err(error @ Error::Unavailable(_)) => return Break(Err(error)),
@@ -292,6 +311,46 @@ impl<'a> PendingAcquireAll<'a> {
         };
         let _ = Box::pin(timeout(WITHDRAWAL_TIME, self.withdraw())).await;
         Break(result)
+    }
+
+    /// Returns the guard once enough replicas have the locks, and releases them otherwise.
+    async fn replicate(
+        mut self,
+        limit: &TimeLimit,
+        fence: u64,
+        lease: Lease,
+    ) -> ControlFlow<Result<Option<MultiGuard>, Error>, Error> {
+        // The last name is written last, also where each name takes a step of its own.
+        let Some(last) = self.locks.last() else { return Break(Err(Invalid::NoNames.into())) };
+        if confirm_target(last, self.route, false).needs_no_replica() {
+            return Break(Ok(Some(self.into_guard(fence, lease))));
+        }
+        let _shown_while_waiting = last.retry_error.set(no_quorum(last));
+        let store = last.shared.queues.store();
+        let confirmed = limit.for_replicas().bound(store, pin!(self.reach_quorum(last, limit, fence, lease))).await;
+        if let Ok(Some((fence, lease))) = confirmed {
+            return Break(Ok(Some(self.into_guard(fence, lease))));
+        }
+        let _ = timeout(WITHDRAWAL_TIME, self.withdraw()).await;
+        without_quorum(last, confirmed.err(), limit)
+    }
+
+    /// As `PendingAcquire::reach_quorum`.
+    async fn reach_quorum(
+        &mut self,
+        last: &Lock,
+        limit: &TimeLimit,
+        fence: u64,
+        lease: Lease,
+    ) -> Result<Option<(u64, Lease)>, Error> {
+        let token = self.request.token.clone();
+        let confirm = |route, lease| confirm_lease(confirm_target(last, route, false), &token, limit, lease, None);
+        let (mut fence, mut confirmed) = (fence, confirm(self.route, lease).await?);
+        if confirmed.is_some_and(|lease| limit.asks_again_after_replicas(&lease, Instant::now())) {
+            let Some((again, lease)) = self.attempt_all().await? else { return Ok(None) };
+            (fence, confirmed) = (again, confirm(self.route, lease).await?);
+        }
+        Ok(confirmed.filter(|lease| !lease.is_over(Instant::now())).map(|lease| (fence, lease)))
     }
 
     async fn obtain(&mut self, limit: &TimeLimit) -> Result<Obtained, Error> {
@@ -315,12 +374,7 @@ impl<'a> PendingAcquireAll<'a> {
                 Err(error) if !may_pass(&error) => {
                     return if self.has_lost_one().await { Ok(Obtained::OneWasLost) } else { Err(error) };
                 }
-                Err(error) => {
-                    let _shown_while_waiting = self.locks.first().map(|lock| lock.retry_error.set(error));
-                    failures += 1;
-                    let next = after(Instant::now(), back_off(failures, random()));
-                    sleep_until(limit.deadline.map_or(next, |deadline| deadline.min(next))).await;
-                }
+                Err(error) => pause_after(self.locks.first().ok_or(Invalid::NoNames)?, error, &mut failures, limit).await,
             }
         }
     }
@@ -341,8 +395,9 @@ impl<'a> PendingAcquireAll<'a> {
     }
 
     async fn attempt_all(&mut self) -> Result<Option<(u64, Lease)>, Error> {
-        let Some(store) = self.locks.first().map(|lock| lock.shared.queues.store()) else { return Ok(None) };
-        let sent = Instant::now();
+        let Some(last) = self.locks.last() else { return Ok(None) };
+        let (store, sent) = (last.shared.queues.store(), Instant::now());
+        self.route = route(store, &last.keys, last.options.demand);
         let before: Vec<_> =
             self.remaining.iter_mut().map(|pending| std::mem::replace(&mut pending.exposure, Exposure::Lease)).collect();
         let answer = store.attempt_all(&self.keys, &self.request, self.fair).await;

@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
-use super::quorum::Quorum;
 use super::wait_queue::PLACES;
 use crate::clock::Millis;
 use crate::error::Invalid;
+use crate::store::{Demand, Quorum};
 
 /// How a lock is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Kind {
-    /// One key on one server, or on the primary that serves the key.
+    /// On the primary that serves its key. If that has replicas in service, one of them has to hold the lock too before it counts as
+    /// acquired (or as many as [`super::Locks::with_quorum`] sets). Time that is added later also counts only once they know of it.
     #[default]
     Simple,
-    /// The same, but a majority of the primary's replicas has to hold it too before it counts as acquired (or as many as
-    /// [`super::Locks::with_quorum`] sets). The lock survives a failover if the promoted replica is one of those. Time that is added
-    /// later counts only once they know of it too. Needs a lease, and a store with replicas: a Redis Cluster, a primary behind Sentinel,
-    /// or a single server with replicas.
+    /// The same with stricter rules. A majority of the replicas has to show the lock, a replica that is gone counts until it is given
+    /// up, and there is no lock without a replica. Needs a lease, and replicas that this process can reach.
     Quorum,
 }
 
@@ -117,8 +116,8 @@ pub(super) struct ValidatedOptions {
     pub(super) poll_interval: Millis,
     /// How long a place in the store's queue lasts without a request, and a grant without a confirmation.
     pub(super) place_ttl: Millis,
-    /// Only for a lock of kind quorum, and only with a lease.
-    pub(super) quorum: Option<Quorum>,
+    /// `None` if no replica is asked.
+    pub(super) demand: Option<Demand>,
     /// Whether it is acquired together with others, by a lock over several names.
     pub(super) among_several: bool,
     pub(super) handoff_lease: HandoffLease,
@@ -144,8 +143,11 @@ const MIN_PLACE_TTL: Duration = Duration::from_secs(3);
 /// How late a request may be without losing its place.
 pub(super) const LATE_POLL_MARGIN: Duration = Duration::from_millis(500);
 
+/// The remedy for a type of lock that cannot be of kind quorum.
+pub(super) const INSTEAD_OF_KIND_QUORUM: &str = "set `quorum` in [lock] for more replicas, and use kind simple";
+
 impl ValidatedOptions {
-    /// Checks options. `quorum` applies to a lock of that kind.
+    /// Checks options.
     pub(super) fn parse(options: LockOptions, quorum: Quorum) -> Result<Self, Invalid> {
         let lease = options.lease.map(|lease| Millis::new("lease", lease)).transpose()?;
         let retry = Millis::new("retry", options.retry)?;
@@ -159,7 +161,11 @@ impl ValidatedOptions {
         }
         let poll_interval = Millis::new("retry", options.retry.min(MAX_POLL_INTERVAL))?;
         let place_ttl = Millis::new("retry", MIN_PLACE_TTL.max(3 * poll_interval.duration() + LATE_POLL_MARGIN))?;
-        let quorum = (options.kind == Kind::Quorum).then_some(quorum);
+        let demand = match (options.kind, quorum) {
+            (Kind::Simple, Quorum::Off) => None,
+            (Kind::Quorum, Quorum::Off | Quorum::One) => Some(Demand { quorum: Quorum::Majority, is_strict: true }),
+            (kind, quorum) => Some(Demand { quorum, is_strict: kind == Kind::Quorum }),
+        };
         Ok(Self {
             lease,
             renew: options.renew,
@@ -167,32 +173,32 @@ impl ValidatedOptions {
             places: usize::MAX,
             poll_interval,
             place_ttl,
-            quorum,
+            demand,
             among_several: false,
             handoff_lease: HandoffLease::Full,
         })
     }
 
     /// Checks the options of a lock with several holders.
-    pub(super) fn shared(options: LockOptions) -> Result<Self, Invalid> {
+    pub(super) fn shared(options: LockOptions, quorum: Quorum) -> Result<Self, Invalid> {
         if options.kind == Kind::Quorum {
             let what = "a read-write lock or semaphore of kind quorum";
-            return Err(Invalid::NotYet { what, instead: "use kind simple" });
+            return Err(Invalid::NotYet { what, instead: INSTEAD_OF_KIND_QUORUM });
         }
         let places = if options.fair { usize::MAX } else { PLACES };
-        Ok(Self { fair: true, places, ..Self::parse(options, Quorum::default())? })
+        Ok(Self { fair: true, places, ..Self::parse(options, quorum)? })
     }
 
     /// How the lock is kept.
     pub(super) const fn kind(&self) -> Kind {
-        if self.quorum.is_some() { Kind::Quorum } else { Kind::Simple }
+        if matches!(self.demand, Some(Demand { is_strict: true, .. })) { Kind::Quorum } else { Kind::Simple }
     }
 
     /// Whether a waiter can get its full lease at once, from a holder in its process or after it has reported that it is ready. Without a lease, one that is cut off would
-    /// block the lock for ever. Replicas are asked after a confirmation. The names of one lock share a token, which would not tell
+    /// block the lock for ever. A lock of kind quorum needs a request of its own. The names of one lock share a token, which would not tell
     /// their grants apart.
     pub(super) fn takes_full_grants(&self) -> bool {
-        self.handoff_lease == HandoffLease::Full && self.lease.is_some() && self.quorum.is_none() && !self.among_several
+        self.handoff_lease == HandoffLease::Full && self.lease.is_some() && self.kind() == Kind::Simple && !self.among_several
     }
 }
 
@@ -213,8 +219,18 @@ mod tests {
         assert!(parse(|o| o.fair = true).is_ok_and(|options| options.fair));
         assert!(parse(|o| (o.lease, o.renew) = (None, false)).is_ok());
         assert!(parse(|o| (o.lease, o.retry) = (Some(2 * MS), MS)).is_ok());
-        assert!(parse(|o| o.kind = Kind::Quorum).is_ok_and(|options| options.quorum == Some(Quorum::All)));
-        assert!(parse(|_| {}).is_ok_and(|options| options.quorum.is_none()));
+    }
+
+    #[test]
+    fn quorum_applies_to_every_lock_and_never_weakens_one_of_that_kind() {
+        let demand = |kind, quorum| {
+            let demand = ValidatedOptions::parse(LockOptions::default().kind(kind), quorum).ok()?.demand?;
+            Some((demand.quorum, demand.is_strict))
+        };
+        let quorums = [Quorum::Off, Quorum::One, Quorum::All];
+        assert_eq!(quorums.map(|it| demand(Kind::Simple, it)), [None, Some((Quorum::One, false)), Some((Quorum::All, false))]);
+        let strict = [Quorum::Majority, Quorum::Majority, Quorum::All].map(|quorum| Some((quorum, true)));
+        assert_eq!(quorums.map(|it| demand(Kind::Quorum, it)), strict);
     }
 
     #[test]

@@ -26,7 +26,7 @@ impl OwnHold {
         if matches!(wait, Wait::None) || matches!(wait, Wait::UpTo(time) if time <= SHORT_WAIT) {
             return None;
         }
-        let wanted = |key: &str| lock.parts().iter().find(|part| part.keys.key() == key);
+        let wanted = |key: &str| lock.parts().iter().find(|part| part.keys.key() == key || part.keys.rival_keys().contains(&key));
         let own: Vec<_> = guards
             .flat_map(AnyGuard::parts)
             .filter_map(|guard| Some((wanted(guard.held.lock.key())?, &guard.held)))

@@ -1,50 +1,20 @@
 //! Confirms that enough replicas hold a lock. The rules are a state machine without clock, store or tasks, and [`confirm`]
 //! performs them.
 //!
-//! A lock of kind quorum is set on the primary like any other. Then every replica is asked until enough of them hold it. A write
+//! A lock is set on the primary. Then the replicas are asked until enough of them hold it. A write
 //! reaches the replicas within about one round trip, so the first requests follow each other at once, and later ones after
 //! growing pauses. It ends when the quorum is reached, or when the wait or the lease is over: the lease counts from before the
 //! acquire, and includes the time for this. The holder then trusts the lease only as far as the replicas have shown it.
 
-use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock::{Wait, after};
-use crate::error::{Error, Invalid};
+use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::LockKeys;
-use crate::store::{LeaseStatus, MAX_STATEMENT_AGE, ReplicaAcks, ReplicaPoll, Route, Store, Token};
-
-/// How many replicas have to hold a lock of kind quorum, besides the primary.
-///
-/// Only replicas in service count: not those that the Sentinels or the nodes of a cluster have given up, nor, without either,
-/// those that left the primary more than a minute ago. Until the servers notice that one is gone, it counts
-/// as a replica that does not hold the lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-#[doc(alias = "Redlock")]
-pub enum Quorum {
-    /// More than half of the replicas: `N / 2 + 1` of `N`.
-    #[default]
-    Majority,
-    /// All of them.
-    All,
-    /// As many as this, however many are in service. It keeps its promise even while replicas are out of service that may come
-    /// back.
-    AtLeast(NonZeroU32),
-}
-
-impl Quorum {
-    /// How many of `replicas` are enough.
-    fn needed(self, replicas: usize) -> usize {
-        match self {
-            Self::Majority => replicas / 2 + 1,
-            Self::All => replicas.max(1),
-            Self::AtLeast(count) => usize::try_from(count.get()).unwrap_or(usize::MAX),
-        }
-    }
-}
+use crate::store::{Demand, LeaseStatus, MAX_STATEMENT_AGE, Quorum, ReplicaAcks, ReplicaPoll, Route, Store, Token};
 
 /// What happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +43,7 @@ pub(super) enum Action {
 /// The confirmation of a lock, under way.
 #[derive(Debug)]
 pub(super) struct QuorumConfirmation {
-    quorum: Quorum,
+    demand: Demand,
     time: ConfirmTime,
     /// Until when, and how often at most, late replicas are asked again at once.
     eager: (Instant, u32),
@@ -95,9 +65,9 @@ const FOR_ANSWERS: Duration = Duration::from_secs(1);
 
 impl QuorumConfirmation {
     /// A confirmation that begins at `now` and has this much time. Its first action is to ask.
-    pub(super) fn new(quorum: Quorum, time: ConfirmTime, now: Instant) -> (Self, Action) {
+    pub(super) fn new(demand: Demand, time: ConfirmTime, now: Instant) -> (Self, Action) {
         let eager = (after(now, EAGER.0), EAGER.1);
-        let mut confirming = Self { quorum, time, eager, next: now, pause: PAUSES.0, doubtful: false };
+        let mut confirming = Self { demand, time, eager, next: now, pause: PAUSES.0, doubtful: false };
         let action = confirming.ask(now);
         (confirming, action)
     }
@@ -107,17 +77,17 @@ impl QuorumConfirmation {
         match event {
             Event::Acks(ReplicaAcks::Moved) => Action::NotReached,
             Event::Acks(ReplicaAcks::Counted { replicas, holding, .. })
-                if self.is_enough(replicas, holding) && now < self.time.limit =>
+                if holding >= self.demand.needed(replicas) && now < self.time.limit =>
             {
-                Action::Reached { needed: self.quorum.needed(replicas) }
+                Action::Reached { needed: self.demand.needed(replicas) }
             }
-            Event::Acks(ReplicaAcks::Counted { most, fresh: true, .. }) if most < self.quorum.needed(0) => {
+            Event::Acks(ReplicaAcks::Counted { most, fresh: true, .. }) if most < self.demand.needed(0) => {
                 Action::Impossible { replicas: most }
             }
             _ if now >= self.time.limit => Action::NotReached,
             Event::Acks(ReplicaAcks::Unknown) => Action::Listen { until: self.next },
             Event::Acks(ReplicaAcks::Counted { replicas, .. }) => {
-                let doubtful = replicas < self.quorum.needed(0);
+                let doubtful = replicas < self.demand.needed(0);
                 let before = std::mem::replace(&mut self.doubtful, doubtful);
                 if (doubtful && !before) || self.is_eager(now) {
                     Action::Ask { doubtful, until: self.next }
@@ -127,10 +97,6 @@ impl QuorumConfirmation {
             }
             Event::Timer => self.ask(now),
         }
-    }
-
-    fn is_enough(&self, replicas: usize, holding: usize) -> bool {
-        replicas > 0 && holding >= self.quorum.needed(replicas)
     }
 
     fn is_eager(&mut self, now: Instant) -> bool {
@@ -189,6 +155,11 @@ impl ConfirmTime {
         Self::new(Wait::UpTo(wait), Some(after(now, wait)), ends, now)
     }
 
+    /// The time for an ordinary lock, which must not fail only because its lease is short. The store answers within `timeout`.
+    fn however_short_the_lease(self, timeout: Duration, now: Instant) -> Self {
+        Self { limit: self.limit.max(after(now, FOR_REPLICAS)), latest: after(now, timeout.max(2 * FOR_REPLICAS)) }
+    }
+
     /// Gives the replicas their time from `prepared`, when they could first be asked.
     fn begin_at(&mut self, prepared: Instant) {
         self.limit = self.limit.max(after(prepared, FOR_REPLICAS).min(self.latest));
@@ -204,20 +175,22 @@ pub(super) struct SeenLease {
     pub(super) margin: Duration,
     /// How long they took to show it.
     pub(super) lag: Duration,
+    /// Whether any replica had to confirm it.
+    pub(super) is_replicated: bool,
 }
 
 impl SeenLease {
     /// The part of a lease until `ends` that replicas have, if theirs ends within `shown`.
     fn new(ends: Option<Instant>, shown: Option<RangeInclusive<Instant>>) -> Self {
-        let Some((earliest, latest)) = shown.map(RangeInclusive::into_inner) else {
-            return Self { ends, margin: Duration::ZERO, lag: Duration::ZERO };
-        };
+        let whole = Self { is_replicated: true, ..Self::of_primary(ends) };
+        let Some((earliest, latest)) = shown.map(RangeInclusive::into_inner) else { return whole };
         let within = |end: Instant| ends.map_or(end, |ends| ends.min(end));
-        Self {
-            ends: Some(within(earliest)),
-            margin: within(latest).saturating_duration_since(within(earliest)),
-            lag: Duration::ZERO,
-        }
+        Self { ends: Some(within(earliest)), margin: within(latest).saturating_duration_since(within(earliest)), ..whole }
+    }
+
+    /// A lease that needs no replica.
+    fn of_primary(ends: Option<Instant>) -> Self {
+        Self { ends, margin: Duration::ZERO, lag: Duration::ZERO, is_replicated: false }
     }
 }
 
@@ -227,16 +200,25 @@ pub(super) struct ConfirmTarget<'a> {
     pub(super) tenant: Option<&'a str>,
     pub(super) store: &'a dyn Store,
     pub(super) lock: &'a LockKeys,
-    pub(super) quorum: Option<Quorum>,
+    pub(super) demand: Option<Demand>,
     /// The route of the request that set or renewed it.
     pub(super) route: Option<Route>,
     /// Whether that was the first request with the token.
     pub(super) token_is_new: bool,
 }
 
+impl ConfirmTarget<'_> {
+    /// Whether the lock counts without a question to any server.
+    pub(super) fn needs_no_replica(self) -> bool {
+        let is_alone =
+            || self.store.replicas().zip(self.route).is_some_and(|(replicas, route)| replicas.is_alone(self.lock, route));
+        self.demand.is_none_or(|demand| demand.needed(0) == 0 && is_alone())
+    }
+}
+
 /// The route of a request that is sent now, if replicas are to be asked about it.
-pub(super) fn route(store: &dyn Store, lock: &LockKeys, quorum: Option<Quorum>) -> Option<Route> {
-    quorum.and_then(|_| Some(store.replicas()?.route(lock)))
+pub(super) fn route(store: &dyn Store, lock: &LockKeys, demand: Option<Demand>) -> Option<Route> {
+    Some(store.replicas()?.route(lock, demand?))
 }
 
 /// A poll that has begun with the first request of a new token, which saves an exchange with the primary.
@@ -248,14 +230,14 @@ pub(super) struct EarlyPoll<'a> {
 impl<'a> EarlyPoll<'a> {
     pub(super) fn begin(target: ConfirmTarget<'a>, token: &'a Token, ends: Option<Instant>) -> Option<Self> {
         let route = target.route.filter(|_| target.token_is_new)?;
-        let mut poll = target.store.replicas()?.start_poll(target.lock, token, ends, route);
+        let mut poll = target.store.replicas()?.start_poll(target.lock, token, ends, route, target.demand?);
         poll.ask_ahead();
         Some(Self { poll, began: Instant::now() })
     }
 }
 
 /// Asks the replicas whether they have received the request by which `token` holds the lock until `ends`, and returns the lease that
-/// they have. `None` if too few have, or if they do not answer in time. Nobody is asked about a lock that is not of kind quorum.
+/// they have. If too few have it in time, that is `None` for a lock of kind quorum, and an error for an ordinary one.
 pub(super) async fn confirm(
     target: ConfirmTarget<'_>,
     token: &Token,
@@ -263,16 +245,17 @@ pub(super) async fn confirm(
     mut time: ConfirmTime,
     early: Option<EarlyPoll<'_>>,
 ) -> Result<Option<SeenLease>, Error> {
-    let ConfirmTarget { store, lock, quorum: Some(quorum), .. } = target else {
-        return Ok(Some(SeenLease { ends, margin: Duration::ZERO, lag: Duration::ZERO }));
-    };
-    let began = Instant::now();
+    let Some(demand) = target.demand.filter(|_| !target.needs_no_replica()) else { return Ok(Some(SeenLease::of_primary(ends))) };
+    let (ConfirmTarget { store, lock, .. }, began) = (target, Instant::now());
+    if !demand.is_strict {
+        time = time.however_short_the_lease(store.response_timeout().unwrap_or_default(), began);
+    }
     let early = early.filter(|early| began <= early.began + MAX_STATEMENT_AGE);
-    let mut seen = poll_replicas(target, quorum, token, ends, time, early).await?;
+    let mut seen = poll_replicas(target, demand, token, ends, time, early).await?;
     if seen == Err(ReplicaAcks::Moved) {
         // A node of a cluster may have redirected the request, or it was sent again on another connection. The present primary
         // knows whether it has the lock.
-        let target = ConfirmTarget { route: route(store, lock, Some(quorum)), ..target };
+        let target = ConfirmTarget { route: route(store, lock, Some(demand)), ..target };
         // It may have to be connected to first.
         let status = timeout_at(time.limit.max(time.latest), store.holding(lock, token)).await;
         let now = Instant::now();
@@ -284,36 +267,43 @@ pub(super) async fn confirm(
         };
         if has_request {
             time.begin_at(now);
-            seen = poll_replicas(target, quorum, token, ends, time, None).await?;
+            seen = poll_replicas(target, demand, token, ends, time, None).await?;
         }
     }
-    if let Err(seen) = seen {
-        tracing::warn!(tenant = target.tenant, lock = lock.name(), ?quorum, ?seen, "too few replicas hold it");
-    }
     let now = Instant::now();
-    Ok(seen.ok().filter(|seen| seen.ends.is_none_or(|end| end > now)).map(|seen| SeenLease { lag: now - began, ..seen }))
+    let why = match seen {
+        Ok(seen) if demand.is_strict && seen.ends.is_some_and(|end| end <= now) => return Ok(None),
+        Ok(seen) => return Ok(Some(SeenLease { lag: now - began, ..seen })),
+        Err(seen) if demand.is_strict => {
+            tracing::warn!(tenant = target.tenant, lock = lock.name(), quorum = ?demand.quorum, ?seen, "too few replicas hold it");
+            return Ok(None);
+        }
+        Err(ReplicaAcks::Moved) => UnavailableReason::Disconnected("another server may be the primary by now".to_owned()),
+        Err(_) => UnavailableReason::Unconfirmed(store.replicas().map(|replicas| replicas.awaited(lock)).unwrap_or_default()),
+    };
+    Err(Unavailable { store: store.address().to_owned(), why }.into())
 }
 
 /// Asks the replicas of the server that had the request. If too few hold it, returns the last answer.
 async fn poll_replicas(
     target: ConfirmTarget<'_>,
-    quorum: Quorum,
+    demand: Demand,
     token: &Token,
     ends: Option<Instant>,
     time: ConfirmTime,
     early: Option<EarlyPoll<'_>>,
 ) -> Result<Result<SeenLease, ReplicaAcks>, Error> {
     let ConfirmTarget { store, lock, route, .. } = target;
-    let Some((replicas, route)) = store.replicas().zip(route) else { return Err(too_few(store, quorum, 0)) };
+    let Some((replicas, route)) = store.replicas().zip(route) else { return Err(too_few(store, demand, 0)) };
     let mut poll = match early {
         Some(early) => early.poll,
-        None => replicas.start_poll(lock, token, ends, route),
+        None => replicas.start_poll(lock, token, ends, route, demand),
     };
     if target.token_is_new {
         poll.token_is_new();
     }
     let mut seen = ReplicaAcks::Unknown;
-    let (mut confirming, mut action) = QuorumConfirmation::new(quorum, time, Instant::now());
+    let (mut confirming, mut action) = QuorumConfirmation::new(demand, time, Instant::now());
     loop {
         let until = match action {
             Action::Ask { doubtful, until } => {
@@ -324,9 +314,10 @@ async fn poll_replicas(
                 until.max(after(now, pause)).min(confirming.time.limit)
             }
             Action::Listen { until } => until,
+            Action::Reached { needed: 0 } => return Ok(Ok(SeenLease::of_primary(ends))),
             Action::Reached { needed } => return Ok(Ok(SeenLease::new(ends, poll.lease_seen(needed)))),
             Action::NotReached => return Ok(Err(seen)),
-            Action::Impossible { replicas } => return Err(too_few(store, quorum, replicas)),
+            Action::Impossible { replicas } => return Err(too_few(store, demand, replicas)),
         };
         let event = match timeout_at(until, poll.news()).await {
             Ok(copies) => {
@@ -342,10 +333,12 @@ async fn poll_replicas(
     }
 }
 
-fn too_few(store: &dyn Store, quorum: Quorum, replicas: usize) -> Error {
+fn too_few(store: &dyn Store, demand: Demand, replicas: usize) -> Error {
     let store = store.address().to_owned();
-    match quorum {
-        Quorum::AtLeast(wanted) if replicas > 0 => Invalid::TooFewReplicas { store, wanted: wanted.get(), replicas }.into(),
+    match demand.quorum {
+        Quorum::AtLeast(wanted) if replicas > 0 || !demand.is_strict => {
+            Invalid::TooFewReplicas { store, wanted: wanted.get(), replicas }.into()
+        }
         _ => Invalid::NoReplicas { store }.into(),
     }
 }

@@ -51,6 +51,11 @@ impl TimeLimit {
             && self.requests_end.is_none_or(|(end, _)| after(now, lease.used(now)) < end)
     }
 
+    /// The same after a confirmation. Replicas that were silent for most of a lease must not leave its holder only the rest.
+    pub(super) fn asks_again_after_replicas(&self, lease: &Lease, now: Instant) -> bool {
+        self.asks_again(lease, now) || lease.is_over(now) || lease.is_confirmed() && lease.has_used(2, now)
+    }
+
     /// Ends the requests with an error if they take too long.
     pub(super) async fn bound<T>(
         &self,
@@ -71,5 +76,23 @@ impl TimeLimit {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::Millis;
+
+    #[test]
+    fn lease_that_replicas_confirm_late_is_taken_again_although_the_wait_is_over() {
+        let (sent, second) = (Instant::now(), Duration::from_secs(1));
+        let lease = Lease::new(Millis::new("lease", 30 * second).ok(), Some(30 * second), sent, sent);
+        let asks_again = |used: u32| {
+            let now = sent + used * second;
+            let limit = TimeLimit { wait: Wait::UpTo(used * second), deadline: Some(now), requests_end: Some((now, second)) };
+            limit.asks_again_after_replicas(&lease, now)
+        };
+        assert_eq!([14, 15, 31].map(asks_again), [false, true, true]);
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::num::NonZeroU32;
 
-/// The type of a lock. A plain lock, a read-write lock and a semaphore of the same name are three independent locks.
+/// The type of a lock. Only one type holds a name at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LockType {
     /// A plain lock, with one holder.
@@ -99,7 +99,7 @@ impl LockMode {
         match self {
             Self::Alone | Self::Writer => others.next().is_none(),
             Self::Reader => others.all(|other| other == Self::Reader),
-            Self::Permit { of } => others.nth(of.get() as usize - 1).is_none(),
+            Self::Permit { of } => others.zip(1..).all(|(other, taken)| other.form() == LockType::Semaphore && taken < of.get()),
         }
     }
 }
@@ -122,5 +122,6 @@ mod tests {
         assert!(permit(1).fits([]) && !permit(1).fits([permit(1)]));
         assert!(permit(3).fits([permit(1), permit(9)]), "each acquire applies its own number");
         assert!(!permit(2).fits([permit(9), permit(9)]));
+        assert!(!permit(9).fits([Reader]) && !permit(9).fits([Alone]) && !Reader.fits([permit(9)]));
     }
 }

@@ -102,7 +102,7 @@ impl Default for RuntimeBuilder {
             holder: Holder::default(),
             native_stages: Stages::builtin(),
             stages: Vec::new(),
-            quorum: Quorum::default(),
+            quorum: Quorum::One,
             lock_classes: Vec::new(),
             configured_caches: CacheSettings::default(),
             cache_defaults: CacheSettings::default(),
@@ -184,7 +184,7 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Sets how many replicas have to hold a quorum lock. A majority by default.
+    /// Sets how many replicas in service have to hold each lock; see [`Locks::with_quorum`].
     pub fn quorum(mut self, quorum: Quorum) -> Self {
         self.quorum = quorum;
         self

@@ -15,6 +15,7 @@ use super::instance::limits::GuestMeter;
 use super::metrics;
 use crate::engine::EpochTicker;
 use crate::error::{Error, Invalid};
+use crate::lock::overload::call::run_until;
 
 /// Runs guest code with the [limits](super::CallLimits) that a [`Runtime`](super::Runtime) applies to its guests, and keeps code that computes
 /// away from the threads that serve everybody. For platforms that have a linker and store data of their own, which contain a [`GuestMeter`].
@@ -110,7 +111,8 @@ impl GuestLimiter {
         };
         let limits = TimeLimits { deadline: deadline.map(|deadline| deadline.at), response: None };
         let treatment = Treatment { limits, ..Treatment::default() };
-        let running = Run::new(Box::pin(work), treatment, Arc::clone(&self.placement), self.ending.clone());
+        let running =
+            Run::new(Box::pin(run_until(limits.deadline, work)), treatment, Arc::clone(&self.placement), self.ending.clone());
         let supervisor = Supervisor { guest: name, deadline, account: None, is_measured: false };
         metrics::counted(supervisor.watch(running)).await
     }

@@ -15,6 +15,9 @@ use crate::names::LockMode;
 /// name of its own, so this decides how much the store holds.
 pub(super) const FENCE_RETENTION: Millis = Millis::seconds(300);
 
+/// How soon a waiter asks again while another type of lock holds the name. The release of that type notifies only its own waiters.
+pub(super) const RIVAL_POLL: Duration = Duration::from_millis(50);
+
 /// How long the fence of a lock with this lease is kept, in milliseconds.
 #[cfg(feature = "redis")]
 pub(super) fn fence_ttl(lease: Millis) -> u64 {
@@ -28,6 +31,9 @@ pub(super) fn fence_ttl(lease: Millis) -> u64 {
 /// with those of all holders ([`LockMode::fits`]) and no other waiter is ahead. A release grants the lock to the first waiters in the queue,
 /// as many as are compatible, strictly in their order, each with a fence of its own. So does a release that only gives up a place in the
 /// queue, and any attempt that finds an expired lease. A release cannot pass such a lock to a chosen waiter.
+///
+/// Only one [type](crate::names::LockType) holds a name at a time. While it does, attempts of the other types are busy, and their
+/// waiters are granted nothing.
 pub trait LockStore: Send + Sync {
     /// Tries once to set the lock's key to the token of the request. If the key has this token already, that is a success too, and the lease
     /// starts again: a reply was lost, or a grant is being confirmed. Each success comes with a fence larger than that of every earlier
@@ -70,6 +76,7 @@ pub trait LockStore: Send + Sync {
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus>;
 
     /// How many holders the lock has at the moment, including other programs. The count ends at `limit`, which is at least 1.
+    /// It is `limit` while another type holds the name.
     fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32>;
 
     /// Reads the holders of these locks, of any kind and from any program. A lock without a holder is left out.
@@ -142,7 +149,7 @@ pub enum Attempt {
     },
     /// Somebody else holds the lock, or is ahead in the queue.
     Busy {
-        /// The remaining lease of the holder; `None` if it has none.
+        /// The remaining lease of the holder; `None` if it has none. If the holder is of another type, a short time after which to ask again.
         lease_left: Option<Duration>,
         /// The last fence before this attempt. A grant with a larger one was made later.
         fence: u64,
@@ -161,7 +168,7 @@ pub enum AttemptAll {
     Busy {
         /// The index of the first such lock.
         first: usize,
-        /// The remaining lease of its holder; `None` if it has none.
+        /// As in [`Attempt::Busy`].
         lease_left: Option<Duration>,
     },
 }

@@ -35,6 +35,7 @@ mod redis;
 pub(crate) mod renewal_thread;
 mod replicas;
 pub(crate) mod sending;
+pub(crate) mod swept;
 mod token;
 pub mod unreliable;
 
@@ -59,7 +60,7 @@ pub(crate) use locks::{check_adoptable, is_forgotten_release};
 pub use notifications::{InvalidationListener, Notification, Tracking, Watch};
 pub use open::{StoreBuilder, StoreOptions};
 pub(crate) use replicas::MAX_STATEMENT_AGE;
-pub use replicas::{ReplicaAcks, ReplicaPoll, Replicas, Route};
+pub use replicas::{Confirmation, Demand, Quorum, ReplicaAcks, ReplicaPoll, Replicas, Route};
 pub use token::Token;
 
 /// The future of a store's answer.
@@ -76,7 +77,7 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     /// Checks that the store can be reached and takes writes.
     fn check(&self) -> Reply<'_, ()>;
 
-    /// The store's replicas, for locks of kind quorum. `None` for a store that cannot have any.
+    /// The store's replicas, which confirm locks. `None` for a store that cannot have any.
     fn replicas(&self) -> Option<&dyn Replicas>;
 
     /// The runtime that renews the leases and claims of a holder on the runtime `holder`, and releases what that holder leaves behind.
@@ -95,8 +96,8 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     /// that reads entries, unless this was called before.
     fn eviction_by_scans(&self) -> Reply<'_, Option<String>>;
 
-    /// The server's `maxmemory-policy`, such as `allkeys-lru`, if it allows the server to evict held locks when its memory is full. `None`
-    /// for a store that evicts no locks or does not tell.
+    /// The `maxmemory-policy` of a server, such as `allkeys-lru`, because of which the store refuses locks. `None` for a store that evicts
+    /// no locks, does not tell, or [is allowed to](StoreBuilder::allow_lock_eviction).
     fn eviction_of_locks(&self) -> Reply<'_, Option<String>>;
 
     /// How long a reply may take. An acquire ends at most this long after its time limit. `None`: it waits for each answer.

@@ -46,6 +46,7 @@ pub struct StoreBuilder {
     pub(super) options: StoreOptions,
     pub(super) lazy: bool,
     is_lazy_stated: bool,
+    pub(super) allow_lock_eviction: bool,
     pub(super) user: Option<String>,
     pub(super) credentials: Option<CredentialsProvider>,
     pub(super) sentinel_user: Option<String>,
@@ -60,6 +61,7 @@ impl StoreBuilder {
             options: StoreOptions::default(),
             lazy: false,
             is_lazy_stated: false,
+            allow_lock_eviction: false,
             user: None,
             credentials: None,
             sentinel_user: None,
@@ -109,6 +111,13 @@ impl StoreBuilder {
     /// Makes the store [lazy](StoreBuilder::lazy), unless an earlier call or the configuration has said otherwise.
     pub fn lazy_by_default(mut self) -> Self {
         self.lazy |= !self.is_lazy_stated;
+        self
+    }
+
+    /// Whether to grant locks on a server that may delete them when its memory is full. A second caller can then get a lock that is
+    /// held. By default an acquire fails there with [`EvictsLocks`](crate::error::UnavailableReason::EvictsLocks).
+    pub fn allow_lock_eviction(mut self, allow: bool) -> Self {
+        self.allow_lock_eviction = allow;
         self
     }
 
@@ -181,6 +190,7 @@ impl fmt::Debug for StoreBuilder {
         f.debug_struct("StoreBuilder")
             .field("options", &self.options)
             .field("lazy", &self.lazy)
+            .field("allow_lock_eviction", &self.allow_lock_eviction)
             .field("user", &self.user)
             .field("credentials", &self.credentials)
             .field("sentinel_user", &self.sentinel_user)

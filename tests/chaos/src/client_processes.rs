@@ -29,7 +29,7 @@ const STARVED_PAUSE_MS: std::ops::Range<u64> = 30..180;
 const STARVED_TURN: Duration = Duration::from_millis(15);
 
 /// Names this program as a release has built it. Every second client then runs that.
-const RELEASED_CLIENT: &str = "BELLWETHER_CHAOS_BESIDE";
+pub(crate) const RELEASED_CLIENT: &str = "BELLWETHER_CHAOS_BESIDE";
 
 /// What all clients are started with.
 #[derive(Debug, Clone)]

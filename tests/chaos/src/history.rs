@@ -258,6 +258,8 @@ pub struct Outage {
 pub enum Service {
     /// It may not serve them at all.
     Failing,
+    /// Each primary has its data and answers at once, but its only replica is silent, so it grants and renews no lock.
+    Unreplicated,
     /// Each primary has its data and answers, but an answer can take longer than the time limit of a request.
     Slow,
     /// Each primary answers at once, but the keys of a slot are on two of them.
@@ -274,7 +276,7 @@ impl Service {
 
     /// Whether the store renews the leases of a kind. Keys that have moved ahead of their slot have no quorum.
     pub(crate) fn renews(self, kind: LockKind) -> bool {
-        self != Self::Failing && (self, kind) != (Self::Resharding, LockKind::Quorum)
+        !matches!(self, Self::Failing | Self::Unreplicated) && (self, kind) != (Self::Resharding, LockKind::Quorum)
     }
 }
 
@@ -286,6 +288,8 @@ pub struct Failover {
     /// From the last check before the failover to the first one after it.
     #[serde(flatten)]
     pub span: Span,
+    /// Whether the replica was promoted on request, and may lack a lock that another one has confirmed.
+    pub by_operator: bool,
 }
 
 /// Everything that is known about one run.
@@ -301,6 +305,8 @@ pub struct History {
     pub outages: Vec<Outage>,
     /// When primaries were replaced.
     pub failovers: Vec<Failover>,
+    /// Whether some clients ran another release, whose ordinary locks may not wait for a replica.
+    pub has_released_clients: bool,
     /// When clients were stopped, and which.
     pub stops: Vec<(u32, Span)>,
     /// When clients were short of processor time, and which.

@@ -45,7 +45,7 @@ const LONG_LEASE_TAG: &str = "{c}";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LockKind {
-    /// One key on one server.
+    /// One key on the primary, which one replica confirms.
     Simple,
     /// Like `simple`, and served in the order of arrival.
     Fair,
@@ -136,8 +136,8 @@ impl LockKind {
         self != Self::Quorum || matches!(topology, Topology::Sentinel | Topology::Cluster)
     }
 
-    /// Whether two attempts can never hold a lock at once on a topology, whatever fails. Elsewhere, a failover excuses
-    /// overlaps, and they are only counted.
+    /// Whether two attempts can never hold a lock at once on a topology, whatever fails. Elsewhere, a failover by an operator
+    /// excuses overlaps, and they are only counted.
     pub(crate) fn excludes_on(self, topology: Topology) -> bool {
         self == Self::Quorum || topology == Topology::Single
     }

@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 
 use crate::check::{Rules, Verdict, Wakeups, check};
 use crate::client::{POLL_COUNT_DELAY, WORKERS, is_held};
-use crate::client_processes::{ClientProcesses, ClientSettings};
+use crate::client_processes::{ClientProcesses, ClientSettings, RELEASED_CLIENT};
 use crate::clock::{millis, now};
 use crate::history::{HandOff, History, Record};
 use crate::lock_kind::{LockKind, TAGS, lease};
@@ -134,6 +134,7 @@ impl TestRun {
             server_stalls: watch.finish(),
             outages,
             failovers,
+            has_released_clients: std::env::var_os(RELEASED_CLIENT).is_some(),
             stops,
             starved,
             hand_offs,

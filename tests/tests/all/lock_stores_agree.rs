@@ -77,7 +77,7 @@ impl Subject {
     /// The answer to a call, without what differs between any two runs.
     async fn answer(&mut self, requests: &[AcquireRequest], user: usize, call: Call) -> Option<String> {
         let (store, lock, request) = (Arc::clone(&self.store), self.lock(user), &requests[user]);
-        let (token, is_plain) = (&request.token, self.modes[0] == LockMode::Alone);
+        let (token, is_plain) = (&request.token, lock.share().is_alone());
         let renewal = |may_shorten| [Renewal { lock: lock.clone(), token: token.clone(), lease: request.lease, may_shorten }];
         let lease = |status| {
             if let LeaseStatus::Left(left) = status { format!("{:?}", rounded(Some(left))) } else { format!("{status:?}") }
@@ -99,7 +99,8 @@ impl Subject {
                 }
             }
             Call::Release { withdraws, next, yields, in_full } => {
-                let next = next.filter(|next| *next != user).map(|next| &requests[next]);
+                let is_waiter = |next: &usize| *next != user && self.lock(*next).form() == lock.form();
+                let next = next.filter(is_waiter).map(|next| &requests[next]);
                 let release = Release { token, withdraws: withdraws.then_some(request), next, yields, in_full };
                 match store.release(&lock, release).await.ok()? {
                     ReleaseOutcome::Passed { fence, in_full } => format!("passed {} {in_full}", self.rank(fence)),
@@ -124,8 +125,8 @@ impl Subject {
     }
 
     /// The holders with their fences and leases, and the number of waiters.
-    async fn state(&mut self) -> Option<String> {
-        let mut seen = self.store.lock_info(&self.lock(0)).await.unwrap()?;
+    async fn state(&mut self, user: usize) -> Option<String> {
+        let mut seen = self.store.lock_info(&self.lock(user)).await.unwrap()?;
         seen.holders.sort_by_key(|holder| holder.fence);
         self.fingerprints
             .extend(seen.holders.iter().map(|it| (it.label.as_ref().unwrap().as_str().to_owned(), it.fingerprint.clone())));
@@ -145,28 +146,45 @@ fn lock_calls_have_the_same_answers_in_memory_and_on_a_server() {
         kept: hours(2),
     };
     let requests: Vec<_> = (0..USERS).map(request).collect();
+    let permit = LockMode::Permit { of: 2.try_into().unwrap() };
     let modes = vec![
         [LockMode::Alone; 2],
         [LockMode::Alone; 2],
         [LockMode::Reader, LockMode::Writer],
-        [LockMode::Permit { of: 2.try_into().unwrap() }; 2],
+        [permit; 2],
+        [LockMode::Alone, LockMode::Reader],
+        [permit, LockMode::Alone],
+        [LockMode::Writer, permit],
     ];
     let cases = (prop::sample::select(modes), prop::collection::vec((0..USERS, call()), 1..25));
-    let outcome = TestRunner::new(Config { failure_persistence: None, ..Config::default() }).run(&cases, |(modes, calls)| {
-        let name = Token::random().unwrap().as_str().to_owned();
-        let [in_memory, on_server] = stores.clone().map(|store| {
-            runtime.block_on(async {
-                let mut subject = Subject { store, name: name.clone(), modes, fences: Vec::new(), fingerprints: HashMap::new() };
-                let _watch = subject.store.watch(&subject.lock(0)).await.unwrap();
-                let mut answers = Vec::new();
-                for (user, call) in &calls {
-                    answers.push((subject.answer(&requests, *user, *call).await, subject.state().await));
-                }
-                answers
-            })
+    let outcome =
+        TestRunner::new(Config { cases: 450, failure_persistence: None, ..Config::default() }).run(&cases, |(modes, calls)| {
+            let name = Token::random().unwrap().as_str().to_owned();
+            let [in_memory, on_server] = stores.clone().map(|store| {
+                runtime.block_on(async {
+                    let mut subject = Subject {
+                        store: Arc::clone(&store),
+                        name: name.clone(),
+                        modes,
+                        fences: Vec::new(),
+                        fingerprints: HashMap::new(),
+                    };
+                    let _watches = [store.watch(&subject.lock(0)).await.unwrap(), store.watch(&subject.lock(1)).await.unwrap()];
+                    let mut answers = Vec::new();
+                    for (user, call) in &calls {
+                        let answer = subject.answer(&requests, *user, *call).await;
+                        let states = [subject.state(0).await, subject.state(1).await];
+                        assert!(
+                            modes[0].form() == modes[1].form() || states.contains(&None),
+                            "two types hold the name: {states:?}"
+                        );
+                        answers.push((answer, states));
+                    }
+                    answers
+                })
+            });
+            prop_assert_eq!(in_memory, on_server);
+            Ok(())
         });
-        prop_assert_eq!(in_memory, on_server);
-        Ok(())
-    });
     outcome.unwrap();
 }

@@ -74,3 +74,18 @@ pub(crate) fn noise(seed: u32, count: usize) -> Vec<u8> {
     };
     std::iter::repeat_with(next).take(count).collect()
 }
+
+/// Lets two calls get the lock `busy` too late, and returns the end of a third call that finds it held. Each call has to wait
+/// for that lock, and then to outlast its `limit`.
+pub(crate) async fn call_in_overload<T>(runtime: &Runtime, limit: std::time::Duration, call: impl AsyncFn() -> T) -> T {
+    let lock = runtime.locks().lock("busy");
+    let guard = lock.acquire().await.unwrap();
+    let release = async {
+        until("a call waits", async || lock.waiting_for().is_some()).await;
+        tokio::time::sleep(limit / 2).await;
+        guard.release().await.unwrap();
+    };
+    tokio::join!(call(), call(), release);
+    let _guard = lock.acquire().await.unwrap();
+    call().await
+}

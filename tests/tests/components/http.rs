@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use crate::compiled::{code_cache, compiled};
-use crate::fixtures::{is_locked, unlisted};
+use crate::fixtures::{call_in_overload, is_locked, unlisted};
 
 mod disconnects;
 
@@ -99,6 +99,14 @@ async fn http_guests_of_two_runtimes_share_locks_and_caches() {
     let mut counts: Vec<u8> = counts.into_iter().map(|(_, count)| count.unwrap().parse().unwrap()).collect();
     counts.sort_unstable();
     assert_eq!(counts, (1..=18).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn http_guest_is_refused_an_overloaded_lock_before_its_response_is_due() {
+    let (runtime, limit) = (runtime("memory:").await, Duration::from_secs(4));
+    let guest = load_under(&runtime, "test-http", limited(CallLimits::default().http_response(limit))).await;
+    let (status, text) = call_in_overload(&runtime, limit, async || get(&guest, "/stall/busy").await).await;
+    assert!(status == 503 && text.as_ref().unwrap().contains("the lock \"busy\" is overloaded"), "{status}: {text:?}");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use bellwether::{CallLimits, GuestError, Runtime};
 use bellwether_tests::Server;
 
 use crate::compiled::{code_cache, compiled, compiled_bytes};
-use crate::fixtures::{granted, is_locked, unlisted, within};
+use crate::fixtures::{call_in_overload, granted, is_locked, unlisted, within};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -159,6 +159,15 @@ async fn plugin_call_ends_at_its_deadline_and_with_typed_errors() {
         matches!(&exited, Err(GuestError::Trapped { message, .. }) if message.contains("exited with status 1")),
         "{exited:?}"
     );
+}
+
+#[tokio::test]
+async fn plugin_is_refused_an_overloaded_lock_before_its_deadline() {
+    let ((runtime, plugins), limit) = (runtime("memory:").await, Duration::from_secs(4));
+    let rule = load(&runtime, &plugins, within(CallLimits::default().deadline(limit))).await;
+    let end = call_in_overload(&runtime, limit, async || misbehave(&rule, "wait busy; sleep").await).await;
+    // This plugin traps at any error.
+    assert!(matches!(end, Err(GuestError::Trapped { .. })), "{end:?}");
 }
 
 #[tokio::test]

@@ -11,27 +11,19 @@ const MIN_RETRY = 10;
 
 export const locks: Pick<wit.Host, "Lock"> = { Lock: { open } };
 
-/** The types of holders that count for a target. */
-const RIVALS: Record<wit.Target["tag"], Holder["type"][]> = {
-  one: ["one", "all"],
-  all: ["one", "all"],
-  read: ["read", "write"],
-  write: ["read", "write"],
-  permit: ["permit"],
-};
-
 function open(target: wit.Target, options: wit.LockOptions): wit.Lock {
   const type = target.tag;
   const [names, permits] = target.tag === "permit" ? [[target.val.name], target.val.permits] : [[target.val].flat(), 1];
   check(type, names, options);
   if (permits === 0) refuse("a semaphore needs at least 1 permit");
-  const available = () => Math.max(0, permits - holders(names, RIVALS[type]).length);
-  const isFree = () => (type === "read" ? holders(names, ["write"]).length === 0 : available() > 0);
+  const hasOnlyOwnType = () => holders(names).every((holder) => holder.type === type);
+  const available = () => (hasOnlyOwnType() ? Math.max(0, permits - holders(names).length) : 0);
+  const isFree = () => (type === "read" ? hasOnlyOwnType() : available() > 0);
   return {
     acquire: () => (isFree() ? hold(type, names, options) : undefined),
     available,
     adopt(token) {
-      const earlier = holders(names, ["one"]).find((holder) => holder.token === token) ?? notHeld();
+      const earlier = holders(names).find((holder) => holder.token === token) ?? notHeld();
       store.holders.delete(earlier);
       return hold(type, names, options, earlier.expires);
     },
@@ -75,9 +67,9 @@ function isAlive(holder: Holder): boolean {
   return store.holders.has(holder) && (holder.isRenewed || holder.expires > store.now);
 }
 
-function holders(names: string[], types: Holder["type"][]): Holder[] {
+function holders(names: string[]): Holder[] {
   checkAvailable();
-  return [...store.holders].filter((holder) => isAlive(holder) && types.includes(holder.type) && holder.names.some((n) => names.includes(n)));
+  return [...store.holders].filter((holder) => isAlive(holder) && holder.names.some((n) => names.includes(n)));
 }
 
 function hold(type: Holder["type"], names: string[], options: wit.LockOptions, expires?: number): wit.Guard {

@@ -38,6 +38,8 @@ pub(in crate::cache) struct MeteredStore {
     /// For what is never refused or delayed: renewals and releases of claims, and subscriptions.
     pub(in crate::cache) free: Arc<dyn Store>,
     pub(in crate::cache) deletions: Arc<PendingDeletions>,
+    /// Whose budget a pending deletion takes. A tenant without a meter has one too.
+    owner: Option<u64>,
     meter: Option<Arc<Meter>>,
     is_prepaid: bool,
     takes_turns: bool,
@@ -80,13 +82,13 @@ const NO_KEYS: Used<'static> = Used::Keys(Vec::new());
 impl MeteredStore {
     pub(in crate::cache) fn new(store: Arc<dyn Store>) -> Self {
         let deletions = PendingDeletions::new(Arc::clone(&store));
-        Self { free: store, deletions, meter: None, is_prepaid: false, takes_turns: false }
+        Self { free: store, deletions, owner: None, meter: None, is_prepaid: false, takes_turns: false }
     }
 
     /// The same store on a tenant's account.
     pub(in crate::cache) fn with_account(&self, account: &Arc<Account>) -> Self {
         let meter = account.is_metered().then(|| Arc::new(Meter { account: Arc::clone(account), outage: Notify::new() }));
-        Self { meter, is_prepaid: false, takes_turns: false, ..self.clone() }
+        Self { owner: Some(account.number), meter, is_prepaid: false, takes_turns: false, ..self.clone() }
     }
 
     /// The same store for requests that an earlier one has paid for. Their bytes still count.
@@ -165,7 +167,7 @@ impl MeteredStore {
         request: impl Future<Output = Result<T, Error>>,
         deletions: impl Fn() -> Vec<Deletion>,
     ) -> impl Future<Output = Result<T, Error>> {
-        let owner: Owner = self.account().map_or(0, |account| std::ptr::from_ref(account).addr());
+        let owner = Owner { account: self.owner, memory: self.account().map_or(u64::MAX, Account::max_memory) };
         self.deletions.ensure(owner, request, deletions)
     }
 

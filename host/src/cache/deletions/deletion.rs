@@ -1,15 +1,12 @@
 //! A deletion or an invalidation, in a form that can be sent again without the handle that asked for it.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::error::{Error, UnavailableReason};
+use crate::error::Error;
 use crate::glob::Glob;
 use crate::store::Store;
-
-/// How many keys are tried to find one on each node of a cluster.
-const PROBE_KEYS: usize = 1024;
+use crate::store::swept::Swept;
 
 /// What is to be deleted. Keys are those of the store. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -27,6 +24,8 @@ pub(in crate::cache) struct Matching {
     pub(in crate::cache) prefix: String,
     pub(in crate::cache) hint: Glob,
     pub(in crate::cache) chosen: Box<dyn Fn(&str) -> bool + Send + Sync>,
+    /// The keys of these slots are neither held back nor deleted again.
+    pub(in crate::cache) swept: Swept,
 }
 
 /// The keys that a request uses.
@@ -57,41 +56,17 @@ impl Deletion {
         match self {
             Self::Key(key) => store.delete(&[key.to_string()]).await.map(drop),
             Self::Tag(key) => store.invalidate(key).await.map(drop),
-            Self::Matching(matching) => {
-                // While one node is down, each attempt would delete what other processes have written to the other nodes.
-                match matching.probe(store).await {
-                    Err(error) if error.is_transient() => Err(error),
-                    _ => store.delete_matching(&matching.prefix, &matching.hint, &*matching.chosen).await.map(drop),
-                }
-            }
-        }
-    }
-
-    /// Whether this error of the deletion comes from an outage. Some proxies and users can delete keys, but can never scan them.
-    pub(super) async fn has_met_outage(&self, error: &Error, store: &dyn Store) -> bool {
-        let Error::Unavailable(unavailable) = error else { return false };
-        match (self, &unavailable.why) {
-            (Self::Matching(matching), UnavailableReason::Forbidden(_) | UnavailableReason::Failed(_)) => {
-                matches!(matching.probe(store).await, Err(Error::Unavailable(_)))
-            }
-            _ => true,
+            Self::Matching(it) => it.swept.resume(store.delete_matching(&it.prefix, &it.hint, &*it.chosen)).await.map(drop),
         }
     }
 }
 
 impl Matching {
-    /// Deletes a key on each server that no entry can have.
-    async fn probe(&self, store: &dyn Store) -> Result<(), Error> {
-        let count = if store.locate(&self.prefix).has_all_keys { 1 } else { PROBE_KEYS };
-        let keys = (0..count).map(|number| format!("{}{{}}probe:{number}", self.prefix));
-        let by_server: BTreeMap<_, _> = keys.map(|key| (store.locate(&key).server, key)).collect();
-        store.delete(&by_server.into_values().collect::<Vec<_>>()).await.map(drop)
-    }
-
-    /// Whether it may delete one of these keys.
-    pub(super) fn concerns(&self, used: &Used<'_>) -> bool {
+    /// Whether it may still delete one of these keys.
+    pub(super) fn concerns(&self, used: &Used<'_>, slot_of: impl Fn(&str) -> u16) -> bool {
+        let is_left = |key: &str| key.strip_prefix(&self.prefix).is_some_and(&self.chosen) && !self.swept.contains(slot_of(key));
         match used {
-            Used::Keys(keys) => keys.iter().any(|key| key.strip_prefix(&self.prefix).is_some_and(&self.chosen)),
+            Used::Keys(keys) => keys.iter().copied().any(is_left),
             Used::Under(prefix) => self.may_delete_under(prefix),
         }
     }

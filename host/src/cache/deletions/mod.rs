@@ -3,6 +3,8 @@
 //! A request waits for the pending deletions of its keys, and fails if they do. So no read finds a deleted value, and no repetition
 //! deletes a later write of this process. A task repeats the others, because other processes still read those entries.
 //!
+//! A deletion that the store refuses for good is not repeated. It would block its entries, and run whenever the refusal ends.
+//!
 //! A deletion has one attempt at a time. The attempt is a task of its own, so that impatient callers cannot keep a scan from ending.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,14 +12,15 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use foldhash::HashMap;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::backlog::{Backlog, Serial};
 use super::fallbacks::RateLimit;
 use super::near::OpenedNearCaches;
+use crate::clock::after;
 use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::store::Store;
 use crate::store::sending::in_queue;
@@ -37,6 +40,12 @@ const AT_ONCE: usize = 128;
 
 /// How long a request waits for deletions if the store has no timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long a store may take to notice that a server is back, besides the timeout of a probe that the outage has swallowed.
+const NOTICE: Duration = Duration::from_secs(1);
+
+/// The pause between two tries before an exit.
+const FLUSH_PAUSE: Duration = Duration::from_millis(50);
 
 /// The outcome of an attempt, once it has one. Without a sender, the attempt has ended with its runtime.
 type Attempt = watch::Receiver<Option<Result<(), Error>>>;
@@ -61,6 +70,9 @@ struct Unanswered<'a, D: Fn() -> Vec<Deletion>> {
     owner: Owner,
     deletions: Option<&'a D>,
 }
+
+/// Logs the deletions that a flush leaves, also if its caller stops waiting.
+struct WarnsOfRest<'a>(&'a PendingDeletions);
 
 impl PendingDeletions {
     pub(super) fn new(store: Arc<dyn Store>) -> Arc<Self> {
@@ -97,14 +109,10 @@ impl PendingDeletions {
             }
             Err(error) => error,
         };
-        let failed = deletions();
-        let is_outage = match failed.first() {
-            Some(first) => Box::pin(first.has_met_outage(&error, &*self.store)).await,
-            None => false,
-        };
+        let is_outage = can_pass(&error);
         unanswered.deletions = None;
         match error {
-            Error::Unavailable(Unavailable { store, why }) if is_outage && self.add(&failed, owner) => {
+            Error::Unavailable(Unavailable { store, why }) if is_outage && self.add(&deletions(), owner) => {
                 Fallback::RepeatedDeletion.count();
                 Err(Unavailable { store, why: UnavailableReason::Repeated(Box::new(why)) }.into())
             }
@@ -115,7 +123,7 @@ impl PendingDeletions {
     /// Repeats the deletions that concern these keys. After an error, the request that uses them must not be sent.
     pub(super) async fn finish(self: &Arc<Self>, used: Used<'_>) -> Result<(), Error> {
         self.keep_task();
-        let next = |most| Some(lock(&self.backlog).concerning(&used, most)).filter(|some| !some.is_empty());
+        let next = |most| Some(self.concerning(&used, most)).filter(|some| !some.is_empty());
         if next(1).is_none() {
             return Ok(());
         }
@@ -129,24 +137,36 @@ impl PendingDeletions {
         };
         match in_queue(Box::pin(timeout(self.store.response_timeout().unwrap_or(PATIENCE), all))).await {
             Ok(Ok(())) => Ok(()),
+            // A scan that has failed on one server may have swept those of these keys.
+            _ if next(1).is_none() => Ok(()),
             Ok(Err(error)) if !error.may_have_happened() => Err(error),
             // The doubt concerns the deletion, and not the caller's request.
             _ => Err(self.unfinished()),
         }
     }
 
-    /// Tries all deletions once more, for a process that is about to exit.
-    pub(super) async fn flush(self: &Arc<Self>) {
-        if self.is_empty() {
-            return;
+    /// Repeats all deletions for a process that is about to exit, during and after its other `work`, which may fail further ones.
+    ///
+    /// One try is not enough, because a store refuses requests until it has noticed the end of an outage.
+    pub(super) async fn flush_beside(self: &Arc<Self>, work: impl Future<Output = ()>) {
+        let _warning = WarnsOfRest(self);
+        let end = after(Instant::now(), self.store.response_timeout().unwrap_or(PATIENCE).saturating_add(NOTICE));
+        join(work, self.repeat_until(end)).await;
+        self.repeat_until(end).await;
+    }
+
+    async fn repeat_until(self: &Arc<Self>, end: Instant) {
+        while !self.is_empty() && Handle::try_current().is_ok() {
+            self.repeat_all().await;
+            if self.is_empty() || Instant::now() >= end {
+                return;
+            }
+            sleep(FLUSH_PAUSE).await;
         }
-        self.repeat_all().await;
-        if let deletions @ 1.. = lock(&self.backlog).len() {
-            tracing::warn!(
-                deletions,
-                "deletions have not reached the store: if this process exits now, delete the entries again"
-            );
-        }
+    }
+
+    fn concerning(&self, used: &Used<'_>, most: usize) -> Vec<Deletion> {
+        lock(&self.backlog).concerning(used, most, |key| self.store.locate(key).slot)
     }
 
     /// Returns false unless all of them had room.
@@ -164,7 +184,10 @@ impl PendingDeletions {
     fn cancel(&self, deletions: &[Deletion], began: Serial) {
         self.change(|backlog| {
             for deletion in deletions {
-                if backlog.get_mut(deletion).is_some_and(|pending| !pending.attempt.as_ref().is_some_and(is_running)) {
+                if backlog
+                    .get_mut(deletion)
+                    .is_some_and(|pending| !pending.attempt.as_ref().is_some_and(|(it, _)| is_running(it)))
+                {
                     backlog.remove(deletion, began);
                 }
             }
@@ -205,7 +228,7 @@ impl PendingDeletions {
 
     /// A server that is still away gets only the first of its deletions, and delays no other server.
     async fn repeat_all(self: &Arc<Self>) {
-        let all = lock(&self.backlog).concerning(&Used::Under(""), usize::MAX);
+        let all = self.concerning(&Used::Under(""), usize::MAX);
         let mut by_server = HashMap::<_, Vec<_>>::default();
         for deletion in all {
             tokio::task::consume_budget().await;
@@ -236,13 +259,13 @@ impl PendingDeletions {
     fn attempt(self: &Arc<Self>, deletion: &Deletion) -> Option<Attempt> {
         let (runtime, mut backlog) = (Handle::try_current().ok()?, lock(&self.backlog));
         let pending = backlog.get_mut(deletion)?;
-        if let Some(running) = pending.attempt.clone().filter(is_running) {
-            return Some(running);
+        if let Some((running, _)) = pending.attempt.as_ref().filter(|(it, _)| is_running(it)) {
+            return Some(running.clone());
         }
-        let ((sender, attempt), began) = (watch::channel(None), pending.serial);
-        pending.attempt = Some(attempt.clone());
+        let ((sender, attempt), began, deletion) = (watch::channel(None), pending.serial, pending.deletion.clone());
+        pending.attempt = Some((attempt.clone(), deletion.clone()));
         drop(backlog);
-        let (this, deletion) = (Arc::clone(self), deletion.clone());
+        let this = Arc::clone(self);
         runtime.spawn(async move {
             let outcome = this.send(&deletion).await;
             this.change(|backlog| {
@@ -258,10 +281,10 @@ impl PendingDeletions {
         Some(attempt)
     }
 
-    /// Fails only if a further attempt can succeed. A scan that the store never accepts must not block its entries.
+    /// Fails only if a further attempt can succeed.
     async fn send(&self, deletion: &Deletion) -> Result<(), Error> {
         let Err(error) = deletion.send(&*self.store).await else { return Ok(()) };
-        if deletion.has_met_outage(&error, &*self.store).await {
+        if can_pass(&error) {
             return Err(error);
         }
         self.count_lost(&error.to_string());
@@ -280,6 +303,11 @@ impl PendingDeletions {
     }
 }
 
+/// Whether an error comes from an outage, and is no final refusal.
+fn can_pass(error: &Error) -> bool {
+    error.is_transient() || error.may_have_happened()
+}
+
 fn is_running(attempt: &Attempt) -> bool {
     attempt.has_changed().is_ok()
 }
@@ -288,6 +316,18 @@ impl<D: Fn() -> Vec<Deletion>> Drop for Unanswered<'_, D> {
     fn drop(&mut self) {
         if let Some(deletions) = self.deletions {
             self.pending.add(&deletions(), self.owner);
+        }
+    }
+}
+
+impl Drop for WarnsOfRest<'_> {
+    fn drop(&mut self) {
+        let deletions = lock(&self.0.backlog).len();
+        if deletions > 0 {
+            tracing::warn!(
+                deletions,
+                "deletions have not reached the store: if this process exits now, delete the entries again"
+            );
         }
     }
 }

@@ -1,12 +1,15 @@
 //! Entries without an envelope. Nothing records which compressor wrote one, or whether any did, so the bytes have to show it.
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use tokio::runtime::Handle;
 
-use super::{Origin, Pipeline, compression_error, stage_error};
+use super::{LARGE, Origin, Pipeline, compression_error, stage_error};
 use crate::cache::faults::is_refusal;
+use crate::cbor::rounded_integer;
 use crate::envelope::Envelope;
-use crate::error::{Corrupt, Error, StageError, StageFault, StageKind};
-use crate::stage::{Compressor, Registered};
+use crate::error::{Corrupt, Error, Invalid, StageError, StageFault, StageKind};
+use crate::stage::{Compressor, Registered, run_large};
 
 impl Pipeline {
     /// The bytes of the entry for a serialized value.
@@ -59,6 +62,28 @@ impl Pipeline {
             Ok(_) if !is_refusal(&why) => Corrupt::Enveloped { key: key.to_owned() }.into(),
             _ => why,
         })
+    }
+
+    /// Refuses a value that would replace an integer of the `stored` entry by the float as which it was read. It is for JSON without an
+    /// envelope, because only another program writes such an integer.
+    pub(in crate::cache) async fn check_integers_stay(&self, stored: &Bytes, value: Bytes) -> Result<(), Error> {
+        let json = self.decompress_bare(stored).await?;
+        let is_large = json.len().max(value.len()) > LARGE;
+        let search = move || rounded_integer(&json, &value);
+        let path = match Handle::try_current() {
+            // The job fails only if the runtime is shutting down.
+            Ok(runtime) if is_large => {
+                let job = async move { run_large(&runtime, search.clone()).await.unwrap_or_else(|_| search()) };
+                self.stages.charged_work(job.boxed()).await
+            }
+            _ => search(),
+        };
+        let Some(path) = path else { return Ok(()) };
+        let place = if path.is_empty() { "the stored value".to_owned() } else { format!("`{path}`") };
+        let why = format!(
+            "the update would round {place}, which is an integer of over 64 bits: have its writer store it as text, or replace the value"
+        );
+        Err(Invalid::Type { why }.into())
     }
 
     /// Every compressor is asked, so that processes which list them in another order get the same value.

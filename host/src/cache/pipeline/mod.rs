@@ -101,6 +101,9 @@ type Readers<'a> = (Option<&'a Registered<dyn Serializer>>, Option<&'a Registere
 /// How much longer than a key an identity can be: room for a tenant and a digest.
 const IDENTITY_ROOM: usize = 1024;
 
+/// A larger value is searched on another thread.
+const LARGE: usize = 256 * 1024;
+
 /// Keys.
 impl Pipeline {
     /// The store's key of an entry. `content` is canonical.
@@ -569,7 +572,6 @@ pub(super) fn immediate<'a, T, E>(result: Result<T, E>) -> ReadyOrLater<'a, T, E
 
 /// Returns a value if it is CBOR. A value so large that the check can take over a millisecond is checked on another thread.
 pub(super) fn check_cbor(stages: &Stages, value: Bytes) -> ReadyOrLater<'static, Bytes, CborFault> {
-    const LARGE: usize = 256 * 1024;
     match Handle::try_current() {
         Ok(runtime) if value.len() > LARGE => {
             let result = async move {

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::delivery::Delivery;
 use super::fetch::{Fetch, Fetched};
 use super::rules::{Action, End, Event, Progress, Purpose, Rules};
+use super::unreadable::Verdict;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
 use crate::cache::claim::ask::{ClaimReply, Claimant, Expected, Question};
 use crate::cache::claim::in_process::Place;
@@ -578,6 +579,7 @@ impl<'a, 'n> Call<'a, 'n> {
         }
         // The read of joined gets has reserved nothing for their values.
         let mut own_memory = Reservation::of(self.memory.filter(|_| self.rules.purpose == Purpose::JoinedGet));
+        let mut verdict = Verdict::Keep;
         let (event, held) = if let Some(refusal) = self.refuse_value(0) {
             (refusal, Held::Nothing)
         } else if !cache.try_reserve_for(&stored, &mut own_memory) {
@@ -601,9 +603,10 @@ impl<'a, 'n> Call<'a, 'n> {
                 Ok(taken) => taken,
                 Err(error) => {
                     // A get replaces nothing. Boxed, so that hits do not reserve room for this future.
-                    let is_replaceable =
-                        self.rules.wait().is_some() && Box::pin(cache.is_replaceable(key, &stored, &error)).await;
-                    (Event::Unreadable { is_replaceable, error }, Held::Nothing)
+                    if self.rules.wait().is_some() {
+                        verdict = Box::pin(cache.verdict_on(key, &stored, &error)).await;
+                    }
+                    (Event::Unreadable { is_replaceable: verdict == Verdict::Replace, error }, Held::Nothing)
                 }
             }
         };
@@ -613,6 +616,7 @@ impl<'a, 'n> Call<'a, 'n> {
         match (self.at(position), unreadable) {
             (Some((.., Action::End(End::Hit))), _) => cache.inner.metrics.served(&stored),
             (Some((.., Action::End(End::Error(_)))), _) => return self.rules.purpose == Purpose::JoinedGet,
+            (_, Some(_)) if is_first && verdict == Verdict::KeepCounter => cache.count_kept_counter(key),
             (_, Some(error)) if is_first => cache.count_unreadable(&error),
             _ => {}
         }
@@ -770,6 +774,8 @@ impl<'a, 'n> Call<'a, 'n> {
                 _ => continue,
             };
             self.report(position, event, held);
+            // An entry that cannot be read has had its own warning, and the rest of the cache works.
+            let cause = cause.filter(|_| self.entries.get(position).is_some_and(|entry| !entry.progress.has_kept_unreadable()));
             if let (Some(error), Some((.., Action::BeginHere { .. }))) = (cause, self.at(position)) {
                 cache.warn_without_store(&error);
             }

@@ -128,6 +128,7 @@ pub(super) enum End {
 pub(super) struct Progress {
     action: Action,
     replacements: u8,
+    has_kept_unreadable: bool,
     /// Whether it has waited for the store after an error.
     has_retried: bool,
 }
@@ -155,7 +156,7 @@ impl Progress {
     }
 
     fn at(action: Action) -> Self {
-        Self { action, replacements: 0, has_retried: false }
+        Self { action, replacements: 0, has_kept_unreadable: false, has_retried: false }
     }
 
     pub(super) fn action(&self) -> &Action {
@@ -164,6 +165,11 @@ impl Progress {
 
     pub(super) fn into_action(self) -> Action {
         self.action
+    }
+
+    /// Whether the call goes on without the entry, because it can neither read nor replace it.
+    pub(super) fn has_kept_unreadable(&self) -> bool {
+        self.has_kept_unreadable
     }
 
     /// Whether the call has tried to replace the entry.
@@ -236,12 +242,12 @@ impl Progress {
         if rules.wait().is_none() || !rules.replaces_unreadable || is_refusal(&error) {
             return Action::End(End::Error(error));
         }
-        match replaceable.filter(|_| self.replacements < MAX_REPLACEMENTS) {
-            Some(stored) => {
-                self.replacements += 1;
-                Action::Replace(stored)
-            }
-            None => Action::UseOldCopy { error, retries: false },
+        if let Some(stored) = replaceable.filter(|_| self.replacements < MAX_REPLACEMENTS) {
+            self.replacements += 1;
+            Action::Replace(stored)
+        } else {
+            self.has_kept_unreadable = true;
+            Action::UseOldCopy { error, retries: false }
         }
     }
 

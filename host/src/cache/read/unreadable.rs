@@ -19,10 +19,24 @@ const LONGEST_DOUBTFUL_LEASE: Duration = Duration::from_mins(5);
 /// A longer payload is no counter, whichever stages wrote it.
 const LONGEST_COUNTER: usize = 256;
 
+/// What becomes of an entry that cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Replace,
+    Keep,
+    KeepCounter,
+}
+
 impl Cache {
-    /// Whether a lookup may replace an entry that it cannot read because of this error.
-    pub(super) async fn is_replaceable(&self, key: &str, stored: &Bytes, error: &Error) -> bool {
-        self.is_at_fault(stored, error) && !self.is_counter(key, stored, error).await
+    /// What a lookup may do with an entry that it cannot read because of this error.
+    pub(super) async fn verdict_on(&self, key: &str, stored: &Bytes, error: &Error) -> Verdict {
+        if !self.is_at_fault(stored, error) {
+            Verdict::Keep
+        } else if self.is_counter(key, stored, error).await {
+            Verdict::KeepCounter
+        } else {
+            Verdict::Replace
+        }
     }
 
     /// Whether the entry is an integer that was not computed. No computation can bring it back.

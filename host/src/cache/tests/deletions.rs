@@ -6,6 +6,7 @@ use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
+use crate::account::TenantQuotas;
 use crate::store::unreliable::{Fate, Request, UnreliableStore};
 
 const WAYS: [&str; 6] = ["key", "batch", "pattern", "clear", "tag", "tenant"];
@@ -154,13 +155,45 @@ async fn dropped_deletion_is_repeated_and_never_overtakes_a_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wait_idle_repeats_deletions_and_does_not_wait_for_the_store() {
+async fn wait_idle_repeats_deletions_at_once_and_does_not_outwait_an_outage() {
     let (store, [here, there]) = after_failure("key").await;
-    let began = Instant::now();
-    timeout(SECOND, here.wait_idle()).await.unwrap();
+    timeout(4 * SECOND, here.wait_idle()).await.unwrap();
     store.go(false);
+    let began = Instant::now();
     here.wait_idle().await;
     assert_eq!((pages(&there).get::<u8>("a").await, began.elapsed()), (Ok(None), Duration::ZERO));
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_idle_repeats_deletions_until_the_return_of_the_store_is_noticed() {
+    for how in WAYS {
+        let (store, [here, there]) = after_failure(how).await;
+        let notice = async {
+            sleep(2 * SECOND).await;
+            store.go(false);
+        };
+        let exit = async {
+            here.wait_idle().await;
+            here.store.deletions.is_empty()
+        };
+        assert!(tokio::join!(notice, exit).1, "{how}");
+        assert_eq!(pages(&there).get::<u8>("a").await, Ok(None), "{how}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletions_of_a_tenant_without_quotas_push_out_no_others() {
+    let store = Arc::new(UnreliableStore::default());
+    let platform = Caches::new(store.clone());
+    let [greedy, other] = ["a", "b"].map(|id| platform.with_account(id, &Account::new(id, TenantQuotas::default(), false, None)));
+    store.go(true);
+    for number in 0..100 {
+        let error = pages(&greedy).delete_pattern(&format!("{number}*")).await.unwrap_err();
+        assert_eq!(error.may_have_happened(), number < 64);
+    }
+    for (caches, key) in [(&other, "b"), (&platform, "c")] {
+        assert!(pages(caches).delete(key).await.unwrap_err().may_have_happened(), "{key}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,4 +217,15 @@ async fn deleted_value_does_not_return_to_a_bucket() {
     bucket.delete("n").await.unwrap_err();
     store.go(false);
     assert_eq!(bucket.increment_in_store("n", 1).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletions_of_a_tenant_stay_within_its_quota_of_memory() {
+    let store = Arc::new(UnreliableStore::default());
+    let account = Account::new("a", TenantQuotas::default().memory(1 << 20), true, None);
+    let cache = pages(&Caches::new(store.clone()).with_account("a", &account));
+    store.go(true);
+    for number in 0..10 {
+        assert_eq!(cache.delete_pattern(&format!("{number}*")).await.unwrap_err().may_have_happened(), number < 4);
+    }
 }

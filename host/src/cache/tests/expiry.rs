@@ -60,3 +60,19 @@ async fn counter_that_began_with_a_set_ends_on_time() {
     assert_eq!(cache.ttl("counter").await, Ok(Ttl::Remaining(10 * SECOND)));
     assert_eq!(cache.increment("computed", 1, None).await, Ok(6), "a lookup refreshes it");
 }
+
+#[tokio::test(start_paused = true)]
+async fn default_expiry_that_an_earlier_release_has_touched_counts_as_chosen() {
+    let settings = CacheSettings::default().herd(Herd { herd_timeout: MINUTE, extend_timeout: SECOND }).refresh_ahead(100);
+    let (store, [cache, _]) = two(&settings);
+    cache.get_or_insert_with("a", || async { 1_u8 }).await.unwrap();
+    // The touch of 0.1.4 writes a due time, and leaves the mark of the default expiry.
+    let mut stored = store.get(KEY).await.unwrap().unwrap().to_vec();
+    let header = crate::envelope::EntryHeader::read(&stored).unwrap();
+    crate::envelope::EntryHeader { expires: Some(store.now() + 60_000), ..header }.patch(&mut stored);
+    store.set(&[Entry { key: KEY.into(), bytes: stored.into() }], Some(crate::clock::Millis::seconds(120))).await.unwrap();
+
+    assert_eq!(cache.get_or_insert_with("a", || async { 7_u8 }).await.unwrap(), 1, "it is not due");
+    assert_eq!(cache.update("a", |old: Option<u8>| old.unwrap() + 1).await, Ok(2));
+    assert_eq!(cache.ttl("a").await, Ok(Ttl::Remaining(2 * MINUTE)));
+}

@@ -79,3 +79,39 @@ async fn optional_compression_keeps_every_value_also_one_that_looks_compressed()
     assert!(compressed.len() < 64);
     assert_ne!(stored(&compressed).await, compressed);
 }
+
+#[tokio::test]
+async fn foreign_integer_of_over_64_bits_is_not_rounded_by_an_update() {
+    use serde_json::{Value, json};
+
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Visits {
+        visits: u8,
+    }
+
+    let visit = |old: Option<Visits>| Visits { visits: old.unwrap().visits + 1 };
+    for compressor in ["none", "zlib"] {
+        let caches = caches();
+        let users = bare(&caches).compressor(compressor).open().unwrap();
+        let other = bare(&caches).compressor(compressor).serializer("none").open().unwrap();
+        for (rest, path) in [
+            (r#""id": 18446744073709551617"#, "`.id`"),
+            (r#""id":-9223372036854775809"#, "`.id`"),
+            (r#""a": "\\", "ids": [1e30, {"ann@shop": 123456789012345678901234567890123456789012}]"#, "`.ids[1].*`"),
+        ] {
+            let stored = format!(r#"{{"visits": 1, {rest}}}"#);
+            other.set_bytes("a", stored.as_bytes(), None).await.unwrap();
+            let typed = users.update("a", visit).await.unwrap_err();
+            for error in [typed, users.update("a", |old: Option<Value>| old.unwrap()).await.unwrap_err()] {
+                assert!(error.to_string().contains(path) && !error.may_have_happened(), "{error}");
+            }
+            assert_eq!(other.get_bytes("a").await.unwrap().unwrap(), stored);
+            assert_eq!(users.get::<Visits>("a").await.unwrap().unwrap().visits, 1);
+            users.update("a", |_: Option<Value>| json!({ "visits": 2, "id": "new", "rate": 1e25 })).await.unwrap();
+        }
+        let fitting = r#"{"visits": 1, "a": [18446744073709551615, -9223372036854775808, 100000000000000000000.0, 1e20,
+            0.100000000000000000000, 100000000000000000000e0, "\" 100000000000000000000"]}"#;
+        other.set_bytes("a", fitting.as_bytes(), None).await.unwrap();
+        assert_eq!(users.update("a", visit).await.unwrap().visits, 2);
+    }
+}

@@ -16,6 +16,7 @@ use crate::cache::metrics::Operation;
 use crate::cache::pipeline::Timestamps;
 use crate::cache::tags::{TAG_LEASE, TagPreconditions};
 use crate::cache::{Cache, Key};
+use crate::cbor::ValueFormat;
 use crate::clock::{MAX_TIME, Millis, after};
 use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
@@ -241,7 +242,7 @@ impl Revision {
             }
         };
         // Nobody can compute a changed value again, so it loses the default expiry of computed values.
-        let has_default_expiry = self.header().is_some_and(|header| header.took == DEFAULT_EXPIRY);
+        let has_default_expiry = !has_stale_period && self.header().is_some_and(|header| header.took == DEFAULT_EXPIRY);
         let lifetime = (restarts || has_default_expiry || !seen.has_value).then_some(lifetime);
         let Some(NextEntry { bytes, tags_kept }) = self.next_entry(value, lifetime, tags).await.map_err(Error::not_written)?
         else {
@@ -273,6 +274,13 @@ impl Revision {
     ) -> Result<Option<NextEntry>, Error> {
         let (pipeline, stored) = (&self.cache.inner.pipeline, self.seen.stored.as_deref().unwrap_or_default());
         let value = match value {
+            Some(value) if pipeline.value_format() == ValueFormat::BareJson => {
+                let encoded = pipeline.encode(value.clone()).await?;
+                if let Some(stored) = &self.seen.stored {
+                    Box::pin(pipeline.check_integers_stay(stored, value)).await?;
+                }
+                Some(encoded)
+            }
             Some(value) => Some(pipeline.encode(value).await?),
             None => None,
         };

@@ -11,6 +11,7 @@ use crate::cache::{Cache, Key};
 use crate::error::{Error, StageKind};
 use crate::glob::Glob;
 use crate::names::is_rate_key;
+use crate::store::swept::Swept;
 
 impl Cache {
     /// Deletes an entry. Returns false if there was none; one that was invalidated by a tag can still count.
@@ -62,7 +63,12 @@ impl Cache {
         let delete = async {
             let pattern = Glob::new(pattern)?;
             let (hint, matches) = self.inner.pipeline.key_filter(pattern.clone());
-            self.inner.store.ensure(self.delete_matching(&hint, &matches), || self.scan_of(Some(&pattern), &hint)).await
+            let swept = Swept::default();
+            let scan = || {
+                let (pipeline, chosen) = (self.inner.pipeline.clone(), pattern.clone());
+                vec![self.scan_of(&format!("pattern {pattern}"), &hint, &swept, move |rest| pipeline.key_matches(&chosen, rest))]
+            };
+            self.inner.store.ensure(self.delete_matching(&hint, &matches, &swept), scan).await
         };
         self.count_deleted(Operation::DeletePattern, delete).await
     }
@@ -80,6 +86,7 @@ impl Cache {
     #[doc(hidden)]
     pub async fn clear_with_limiters(&self) -> Result<(u64, bool), Error> {
         let (pipeline, has_rate_keys) = (&self.inner.pipeline, AtomicBool::new(false));
+        let (any, swept, swept_of_rates) = (Glob::any(), Swept::default(), Swept::default());
         let clear = async {
             // The store would count the keys of rate limiters as entries, so they get a scan of their own.
             let rate_keys = |rest: &str| pipeline.owns(rest) && is_rate_key(rest);
@@ -87,33 +94,46 @@ impl Cache {
                 has_rate_keys.fetch_or(rate_keys(rest), Relaxed);
                 pipeline.owns(rest) && !is_rate_key(rest)
             };
-            let deleted = self.delete_matching(&Glob::any(), &others).await?;
+            let deleted = self.delete_matching(&any, &others, &swept).await?;
             if has_rate_keys.load(Relaxed) {
-                self.delete_matching(&Glob::any(), &rate_keys).await?;
+                self.delete_matching(&any, &rate_keys, &swept_of_rates).await?;
             }
             Ok(deleted)
         };
-        let clear = self.inner.store.ensure(clear, || self.scan_of(None, &Glob::any()));
+        let scan = |what, swept, of_rates: bool| {
+            let pipeline = pipeline.clone();
+            self.scan_of(what, &any, swept, move |rest| pipeline.owns(rest) && is_rate_key(rest) == of_rates)
+        };
+        let clear = self.inner.store.ensure(clear, || vec![scan("entries", &swept, false), scan("rates", &swept_of_rates, true)]);
         Ok((self.count_deleted(Operation::Clear, clear).await?, has_rate_keys.into_inner()))
     }
 
-    /// What repeats the deletion of a pattern, or else of everything.
-    fn scan_of(&self, pattern: Option<&Glob>, hint: &Glob) -> Vec<Deletion> {
-        let (pipeline, pattern) = (self.inner.pipeline.clone(), pattern.cloned());
-        let (prefix, text) = (pipeline.key_prefix.clone(), pattern.as_ref().map(Glob::to_string));
-        let name = format!("{:?}", (&prefix, self.name(), self.stage(StageKind::Identity), text)).into();
-        let chosen = move |rest: &str| pattern.as_ref().map_or_else(|| pipeline.owns(rest), |it| pipeline.key_matches(it, rest));
-        vec![Deletion::Matching(Arc::new(Matching { name, prefix, hint: hint.clone(), chosen: Box::new(chosen) }))]
+    /// What repeats a scan. `what` tells it from the other scans of this cache.
+    fn scan_of(&self, what: &str, hint: &Glob, swept: &Swept, chosen: impl Fn(&str) -> bool + Send + Sync + 'static) -> Deletion {
+        let prefix = self.inner.pipeline.key_prefix.clone();
+        let name = format!("{:?}", (&prefix, self.name(), self.stage(StageKind::Identity), what)).into();
+        Deletion::Matching(Arc::new(Matching {
+            name,
+            prefix,
+            hint: hint.clone(),
+            chosen: Box::new(chosen),
+            swept: swept.clone(),
+        }))
     }
 
     /// Deletes the entries that match by their keys without the cache's prefix.
-    async fn delete_matching(&self, hint: &Glob, matches: &(dyn Fn(&str) -> bool + Send + Sync)) -> Result<u64, Error> {
+    async fn delete_matching(
+        &self,
+        hint: &Glob,
+        matches: &(dyn Fn(&str) -> bool + Send + Sync),
+        swept: &Swept,
+    ) -> Result<u64, Error> {
         self.wait_for_fills().await;
         self.inner
             .pending_claims
             .note_deleted_where(|key, _| key.strip_prefix(&self.inner.pipeline.key_prefix).is_some_and(matches));
         let _invalidation = self.invalidate_all_local();
-        self.inner.store.delete_matching(&self.inner.pipeline.key_prefix, hint, matches).await
+        swept.record(self.inner.store.delete_matching(&self.inner.pipeline.key_prefix, hint, matches)).await
     }
 
     async fn count_deleted(&self, operation: Operation, delete: impl Future<Output = Result<u64, Error>>) -> Result<u64, Error> {

@@ -132,7 +132,7 @@ impl BellwetherCtxView<'_> {
     }
 
     async fn increment_value(&mut self, this: &Resource<BucketEntry>, key: String, by: i64) -> Result<i64, Failure> {
-        self.begin(this, key.len())?.perform(|bucket| async move { bucket.0.increment_in_store(&key, by).await }).await
+        self.begin(this, key.len())?.perform_write(|bucket| async move { bucket.0.increment_in_store(&key, by).await }).await
     }
 
     async fn get_values(
@@ -156,7 +156,7 @@ impl BellwetherCtxView<'_> {
     async fn swap_value(&mut self, this: Resource<CasEntry>, value: Vec<u8>) -> Result<Option<Resource<CasEntry>>, Failure> {
         let call = Call::last(&mut self.caller(), this, value.len())?;
         let reserved = self.reserve(1)?;
-        let swap = call.perform(|cas| async move {
+        let swap = call.perform_write(|cas| async move {
             let Cas { bucket, key, seen } = &*cas;
             if bucket.replace(key, seen.as_ref(), value.into()).await? {
                 return Ok(None);
@@ -205,14 +205,14 @@ macro_rules! host {
                 let call = self.begin(&bucket, sizes(values.iter().map(|(key, value)| key.len() + value.len())))?;
                 let values: Vec<_> =
                     values.into_iter().map(|(key, value)| (key, Bytes::from(cbor::wrap_bytes(&value)))).collect();
-                let written =
-                    call.perform(|bucket| async move { contract::set(&bucket.0, values, None, WriteOptions::default()).await });
+                let written = call
+                    .perform_write(|bucket| async move { contract::set(&bucket.0, values, None, WriteOptions::default()).await });
                 written.await.map(drop)
             }
 
             async fn delete_many(&mut self, bucket: Resource<BucketEntry>, keys: Vec<String>) -> Result<(), Failure> {
                 let call = self.begin(&bucket, sizes(keys.iter().map(String::len)))?;
-                call.perform(|bucket| async move { bucket.0.delete_many(&keys, None).await.map(drop) }).await
+                call.perform_write(|bucket| async move { bucket.0.delete_many(&keys, None).await.map(drop) }).await
             }
         }
 
@@ -225,11 +225,11 @@ macro_rules! host {
 
             async fn set(&mut self, this: Resource<BucketEntry>, key: String, value: Vec<u8>) -> Result<(), Failure> {
                 let call = self.begin(&this, key.len() + value.len())?;
-                call.perform(|bucket| async move { bucket.0.set_bytes(&key, &value, None).await }).await
+                call.perform_write(|bucket| async move { bucket.0.set_bytes(&key, &value, None).await }).await
             }
 
             async fn delete(&mut self, this: Resource<BucketEntry>, key: String) -> Result<(), Failure> {
-                self.begin(&this, key.len())?.perform(|bucket| async move { bucket.0.delete(&key).await.map(drop) }).await
+                self.begin(&this, key.len())?.perform_write(|bucket| async move { bucket.0.delete(&key).await.map(drop) }).await
             }
 
             async fn exists(&mut self, this: Resource<BucketEntry>, key: String) -> Result<bool, Failure> {

@@ -19,12 +19,12 @@ use crate::lock::background::PendingRelease;
 use crate::lock::class::EndNotice;
 use crate::lock::leftovers::LONG_LEASE;
 use crate::lock::owner::Owner;
-use crate::lock::quorum::{ConfirmTarget, ConfirmTime, Quorum, RenewalWaiter, confirm, route};
+use crate::lock::quorum::{ConfirmTarget, ConfirmTime, RenewalWaiter, confirm, route};
 use crate::lock::wait_queue::TokenInUse;
 use crate::lock::{Lock, Shared, metrics};
 use crate::names::LockKeys;
 use crate::spans::{self, step_span};
-use crate::store::{LeaseStatus, LockSelection, Renewal, Route, Store, Token};
+use crate::store::{Demand, LeaseStatus, LockSelection, Renewal, Route, Store, Token};
 use crate::telemetry::fallback::Fallback;
 use crate::util::schedule::ScheduleEntry;
 
@@ -42,7 +42,7 @@ pub(in crate::lock) struct HeldState {
     /// Notified when the lock is lost or its end moves.
     pub(in crate::lock) changed: Notify,
     labels: metrics::Labels,
-    quorum: Option<Quorum>,
+    demand: Option<Demand>,
     acquired_at: Instant,
     renew: bool,
     /// Whether its token has waited in a queue, whose last poll may still be on its way.
@@ -97,7 +97,7 @@ impl HeldState {
             runtime,
             changed: Notify::new(),
             labels,
-            quorum: lock.options.quorum,
+            demand: lock.options.demand,
             acquired_at: now,
             renew: lock.options.renew,
             has_queued: in_use.is_some(),
@@ -233,11 +233,11 @@ impl HeldState {
 
     /// The route of a request that is sent to `store` now, if replicas are to be asked about it.
     pub(in crate::lock) fn route(&self, store: &dyn Store) -> Option<Route> {
-        route(store, &self.lock, self.quorum)
+        route(store, &self.lock, self.demand)
     }
 
-    /// Checks an answer to a request of `sent` that was to add time. For a lock of kind quorum, it returns only the time that enough
-    /// replicas have shown: a primary that is cut off from them still renews what its successor has given to another holder.
+    /// Checks an answer to a request of `sent` that was to add time. It returns only the time that enough
+    /// replicas have: a primary that is cut off from them still renews what its successor has given to another holder.
     pub(in crate::lock) async fn confirm_with_replicas(
         &self,
         store: &dyn Store,
@@ -247,7 +247,7 @@ impl HeldState {
         waiter: RenewalWaiter,
     ) -> Result<LeaseStatus, Error> {
         let status = self.unless_gap(store, status).await?;
-        let ends = match (self.quorum, status) {
+        let ends = match (self.demand, status) {
             (None, _) | (_, LeaseStatus::No) => return Ok(status),
             (_, LeaseStatus::Left(left)) => Some(after(sent, left)),
             (_, LeaseStatus::Unlimited) => None,
@@ -255,10 +255,11 @@ impl HeldState {
         let lease = self.lease()?;
         let time = ConfirmTime::of_renewal(waiter, lease.lag, lease.ends(), Instant::now());
         let tenant = self.owner.label();
-        let target = ConfirmTarget { tenant, store, lock: &self.lock, quorum: self.quorum, route, token_is_new: false };
+        let target = ConfirmTarget { tenant, store, lock: &self.lock, demand: self.demand, route, token_is_new: false };
         let confirmed = confirm(target, &self.token, ends, time, None).await;
         let mut state = self.state();
         state.tries_shared_path = !matches!(confirmed, Ok(Some(_))) && !state.tries_shared_path;
+        state.lease.is_replicated = !matches!(confirmed, Ok(Some(seen)) if !seen.is_replicated);
         match confirmed {
             Ok(Some(seen)) => {
                 (state.lease.margin, state.lease.lag) = (seen.margin, seen.lag);
@@ -272,12 +273,12 @@ impl HeldState {
         }
     }
 
-    /// Records the store's answer to a question of `sent`, and returns it. For a lock of kind quorum, time that only the primary
+    /// Records the store's answer to a question of `sent`, and returns it. If replicas confirm the lock, time that only the primary
     /// knows of is left out of both.
     pub(in crate::lock) fn record_query(self: &Arc<Self>, status: LeaseStatus, sent: Instant) -> Result<LeaseStatus, Error> {
         let lease = self.lease()?;
         let capped = |margin: Duration| {
-            let most = self.quorum.and(lease.ends()).map(|end| after(end, margin).saturating_duration_since(sent));
+            let most = lease.ends().filter(|_| lease.is_replicated).map(|end| after(end, margin).saturating_duration_since(sent));
             match (status, most) {
                 (LeaseStatus::Left(left), Some(most)) => LeaseStatus::Left(left.min(most)),
                 (LeaseStatus::Unlimited, Some(most)) => LeaseStatus::Left(most),
@@ -324,7 +325,7 @@ impl HeldState {
 
     /// Whether the token in the lock's key shows that nobody else has held the lock until now. After the lease, there can be a gap.
     pub(in crate::lock) fn is_proved_by_token(&self) -> bool {
-        self.quorum.is_none()
+        !self.demand.is_some_and(|demand| demand.is_strict)
             && !self.token.has_stray_request()
             && self.lock.share().is_alone()
             && self.lease().is_ok_and(|lease| !lease.is_over(Instant::now()))

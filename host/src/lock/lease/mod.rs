@@ -31,6 +31,8 @@ pub(super) struct Lease {
     margin: Duration,
     /// How long the quorum took to confirm it.
     lag: Duration,
+    /// Whether replicas have to confirm it, so that time which only the primary knows of does not count.
+    is_replicated: bool,
     /// How many resets have had no answer. Each can cut the lease to its full length at any time.
     open_resets: u32,
     /// Whether the store has more time than the holder relies on for that reason.
@@ -60,6 +62,7 @@ impl Lease {
             confirmed: true,
             margin: Duration::ZERO,
             lag: Duration::ZERO,
+            is_replicated: false,
             open_resets: 0,
             is_capped: false,
         }
@@ -80,7 +83,7 @@ impl Lease {
 
     /// The same lease as far as a quorum was seen to have it.
     pub(super) const fn cut_to(self, seen: SeenLease) -> Self {
-        Self { ends: seen.ends, margin: seen.margin, lag: seen.lag, ..self }
+        Self { ends: seen.ends, margin: seen.margin, lag: seen.lag, is_replicated: seen.is_replicated, ..self }
     }
 
     /// Whether it is a full one.

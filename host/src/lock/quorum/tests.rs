@@ -1,3 +1,5 @@
+use std::num::NonZeroU32;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -13,22 +15,33 @@ fn until(limit: Instant) -> ConfirmTime {
     ConfirmTime { limit, latest: limit }
 }
 
-fn at_least(count: u32) -> Quorum {
-    NonZeroU32::new(count).map_or(Quorum::All, Quorum::AtLeast)
+const MAJORITY: Demand = Demand { quorum: Quorum::Majority, is_strict: true };
+const ALL: Demand = Demand { quorum: Quorum::All, is_strict: true };
+
+fn at_least(count: u32) -> Demand {
+    Demand { quorum: NonZeroU32::new(count).map_or(Quorum::All, Quorum::AtLeast), is_strict: true }
 }
 
 #[test]
 fn quorum_needs_as_many_replicas_as_it_says() {
-    let needed = |quorum: Quorum| [1, 2, 3, 4, 5].map(|replicas| quorum.needed(replicas));
-    assert_eq!(needed(Quorum::Majority), [1, 2, 2, 3, 3]);
-    assert_eq!(needed(Quorum::All), [1, 2, 3, 4, 5]);
+    let needed = |quorum: Demand| [1, 2, 3, 4, 5].map(|replicas| quorum.needed(replicas));
+    assert_eq!(needed(MAJORITY), [1, 2, 2, 3, 3]);
+    assert_eq!(needed(ALL), [1, 2, 3, 4, 5]);
     assert_eq!(needed(at_least(2)), [2, 2, 2, 2, 2]);
+}
+
+#[test]
+fn ordinary_lock_needs_no_replica_where_none_is_in_service() {
+    let needed = |quorum| [0, 1, 2, 3].map(|replicas| Demand { quorum, is_strict: false }.needed(replicas));
+    assert_eq!([Quorum::One, Quorum::Majority, Quorum::All].map(needed), [[0, 1, 1, 1], [0, 1, 2, 2], [0, 1, 2, 3]]);
+    assert_eq!(needed(at_least(2).quorum), [2; 4]);
+    assert_eq!([MAJORITY.needed(0), ALL.needed(0)], [1, 1]);
 }
 
 #[test]
 fn replicas_are_asked_at_once_at_first_and_then_after_pauses() {
     let begun = Instant::now();
-    let (mut confirming, first) = QuorumConfirmation::new(Quorum::Majority, until(begun + SECOND), begun);
+    let (mut confirming, first) = QuorumConfirmation::new(MAJORITY, until(begun + SECOND), begun);
     assert_eq!(first, Action::Ask { doubtful: false, until: begun + MS });
     assert!(matches!(confirming.step(counted(2, 1), begun), Action::Ask { .. }));
     let mut now = begun + 2 * MS;
@@ -46,7 +59,7 @@ fn replicas_are_asked_at_once_at_first_and_then_after_pauses() {
 #[test]
 fn confirmation_ends_with_the_time_and_with_the_primary() {
     let begun = Instant::now();
-    let new = || QuorumConfirmation::new(Quorum::All, until(begun + MS), begun).0;
+    let new = || QuorumConfirmation::new(ALL, until(begun + MS), begun).0;
     assert_eq!(new().step(counted(2, 2), begun + MS), Action::NotReached, "too late");
     assert_eq!(new().step(Event::Timer, begun + MS), Action::NotReached);
     assert_eq!(new().step(Event::Acks(ReplicaAcks::Moved), begun), Action::NotReached);
@@ -59,10 +72,9 @@ fn too_few_replicas_are_an_error_only_if_there_never_were_more() {
         let mut confirming = QuorumConfirmation::new(quorum, until(begun + SECOND), begun).0;
         confirming.step(Event::Acks(ReplicaAcks::Counted { replicas, holding: replicas, most, fresh }), begun + 10 * MS)
     };
-    assert_eq!(told(Quorum::Majority, 0, 0, true), Action::Impossible { replicas: 0 });
+    assert_eq!(told(MAJORITY, 0, 0, true), Action::Impossible { replicas: 0 });
     assert_eq!(told(at_least(3), 2, 2, true), Action::Impossible { replicas: 2 });
-    for (quorum, replicas, most, fresh) in [(Quorum::All, 0, 0, false), (Quorum::Majority, 0, 2, true), (at_least(2), 1, 2, true)]
-    {
+    for (quorum, replicas, most, fresh) in [(ALL, 0, 0, false), (MAJORITY, 0, 2, true), (at_least(2), 1, 2, true)] {
         assert!(matches!(told(quorum, replicas, most, fresh), Action::Ask { doubtful: true, .. }), "{quorum:?} of {replicas}");
     }
     assert_eq!(told(at_least(2), 2, 2, true), Action::Reached { needed: 2 });
@@ -104,8 +116,8 @@ fn lease_counts_only_as_far_as_both_the_primary_and_the_replicas_have_it() {
     assert_eq!([seen(7, 8), seen(9, 12), seen(11, 12)], [(Some(7), 1), (Some(9), 1), (Some(10), 0)]);
 }
 
-fn quorums() -> impl Strategy<Value = Quorum> {
-    prop_oneof![Just(Quorum::Majority), Just(Quorum::All), (1..6_u32).prop_map(at_least)]
+fn quorums() -> impl Strategy<Value = Demand> {
+    prop_oneof![Just(MAJORITY), Just(ALL), (1..6_u32).prop_map(at_least)]
 }
 
 fn copies() -> impl Strategy<Value = ReplicaAcks> {

@@ -36,5 +36,7 @@ async fn grant_to_a_waiter_that_has_left_goes_to_the_next() {
         let guard = waiter.await.unwrap();
         assert!(released.elapsed() < SECOND, "{:?}", released.elapsed());
         guard.release().await.unwrap();
+        // A place that was left may have been granted the name, which the next case wants as another type.
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

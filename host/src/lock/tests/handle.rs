@@ -34,7 +34,7 @@ async fn handle_gives_read_write_locks_permits_and_several_locks() {
     locks.wait_idle().await;
     assert!(writer.try_acquire().await.unwrap().is_some());
 
-    let permit = locks.permit("lock", 2);
+    let permit = locks.permit("pool", 2);
     let permits = (permit.acquire().await.unwrap(), permit.acquire().await.unwrap());
     assert!(permit.try_acquire().await.unwrap().is_none());
     drop(permits);

@@ -32,12 +32,14 @@ fn label(holder: &HolderInfo) -> Option<&str> {
 #[tokio::test(start_paused = true)]
 async fn held_locks_of_all_types_are_listed_with_their_holders() {
     let (_, locks) = setup();
-    let (reading, semaphore) = (locks.read_lock("lock"), locks.permit("lock", 2).lease(10 * SECOND));
-    let plain = hold_named(&locks, "lock").await;
+    let (reading, semaphore) = (locks.read_lock("lock"), locks.permit("pool", 2).lease(10 * SECOND));
+    let plain = hold_named(&locks, "job").await;
     let (one, two) = (reading.try_acquire().await.unwrap().unwrap(), reading.try_acquire().await.unwrap().unwrap());
     let permit = semaphore.try_acquire().await.unwrap().unwrap();
-    let held = locks.inspect("lock").await.unwrap();
-    assert_eq!(held, locks.held_locks().await.unwrap());
+    let held = locks.held_locks().await.unwrap();
+    for lock in &held {
+        assert_eq!(locks.inspect(lock.name()).await.unwrap(), std::slice::from_ref(lock));
+    }
     assert_eq!(held.iter().map(HeldLock::lock_type).collect::<Vec<_>>(), LockType::ALL);
     let seen = |of: usize| held[of].holders().iter().map(|holder| (holder.part, holder.fence.unwrap())).collect::<Vec<_>>();
     assert_eq!(seen(0), [(HolderAccess::All, plain.fence())]);

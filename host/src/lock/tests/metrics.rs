@@ -48,7 +48,7 @@ async fn metrics_label_every_kind_and_type_of_lock() {
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let (_store, locks) = setup();
     let (reading, writing) = (locks.read_lock("lock"), locks.write_lock("lock"));
-    let semaphore = locks.permit("lock", 1);
+    let semaphore = locks.permit("pool", 1);
     let several = locks.multi_lock(["a", "b"]);
     let (reader, permit) = (reading.try_acquire().await.unwrap().unwrap(), semaphore.try_acquire().await.unwrap().unwrap());
     let both = several.try_acquire().await.unwrap().unwrap();

@@ -11,6 +11,7 @@ use crate::names::LockKeys;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::store::{Attempt, LockStore, Release, Store, Token};
 
+mod abandoned_calls;
 mod abandoned_places;
 mod acquire;
 mod cancel;
@@ -23,6 +24,7 @@ mod local_handoff;
 mod long_waits;
 mod metrics;
 mod multi;
+mod overload;
 mod parked;
 mod progress;
 mod quorum;

@@ -56,7 +56,7 @@ async fn lock_recovers_from_a_slow_holder() {
     }
 }
 
-/// The remedy of the guide. The lock has time for a third of these calls.
+/// The remedy of the guide for callers whose deadline is not known. The lock has time for a third of these calls.
 #[tokio::test(start_paused = true)]
 async fn overloaded_lock_serves_callers_whose_wait_leaves_time_for_the_work() {
     for case @ (_, fair, workload) in cases(Arrivals::Excess) {

@@ -114,11 +114,30 @@ async fn quorum_lock_counts_time_only_once_replicas_know_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lock_of_kind_simple_asks_no_replica() {
+async fn ordinary_lock_asks_no_replica_if_there_is_none_or_the_quorum_is_off() {
+    let alone = ReplicaAcks::Counted { replicas: 0, holding: 0, most: 0, fresh: true };
+    for (copies, quorum) in [(of_two(0), Quorum::Off), (alone, Quorum::All)] {
+        let (store, _) = setup(copies);
+        let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>).with_quorum(quorum);
+        super::lock(&locks).try_acquire().await.unwrap().unwrap().renew().await.unwrap();
+        assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ordinary_lock_is_retried_until_a_replica_has_it_and_leaves_nothing_if_cancelled() {
     let (store, _) = setup(of_two(0));
-    let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>).with_quorum(Quorum::All);
-    assert!(super::lock(&locks).try_acquire().await.unwrap().is_some());
-    assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 0);
+    let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
+    let (several, permit) = (locks.multi_lock(["a", "b"]), locks.permit("c", 1));
+    let acquires = || async { tokio::join!(several.acquire(), permit.acquire()) };
+    assert!(tokio::time::timeout(45 * SECOND, acquires()).await.is_err());
+    locks.wait_idle().await;
+    assert_eq!(locks.held_locks().await.unwrap(), []);
+    let ((several, permit), ()) = tokio::join!(acquires(), async {
+        sleep(55 * SECOND).await;
+        store.faults.fleet.as_ref().unwrap().say(of_two(1));
+    });
+    assert!(several.unwrap().valid_for().min(permit.unwrap().valid_for()) > Some(29 * SECOND), "work starts on a full lease");
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,11 +40,16 @@ async fn read_write_lock_has_many_readers_or_one_writer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lock_types_of_one_name_are_independent() {
+async fn lock_types_of_one_name_exclude_each_other_and_follow_promptly() {
     let (_, locks) = setup();
-    let _plain = lock(&locks).try_acquire().await.unwrap().unwrap();
-    let _writer = write_lock(&locks).try_acquire().await.unwrap().unwrap();
-    let _permit = semaphore(&locks, 1).try_acquire().await.unwrap().unwrap();
+    let mut guard = semaphore(&locks, 2).try_acquire().await.unwrap().unwrap();
+    for next in [lock(&locks), write_lock(&locks), semaphore(&locks, 2), read_lock(&locks), lock(&locks)] {
+        assert!(next.is_locked().await.unwrap() && next.try_acquire().await.unwrap().is_none());
+        let mut waiting = Box::pin(next.acquire());
+        assert!(tokio::time::timeout(3 * SECOND, &mut waiting).await.is_err());
+        guard.release().await.unwrap();
+        guard = tokio::time::timeout(Duration::from_millis(60), waiting).await.unwrap().unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,7 +131,7 @@ async fn semaphore_goes_by_the_number_of_permits_of_each_caller() {
 #[tokio::test(start_paused = true)]
 async fn shared_lock_guards_are_renewed() {
     let (_, locks) = setup();
-    let (read, write, semaphore) = (read_lock(&locks), write_lock(&locks), semaphore(&locks, 1));
+    let (read, write, semaphore) = (read_lock(&locks), write_lock(&locks), locks.permit("pool", 1));
     let (reader, permit) = (read.try_acquire().await.unwrap().unwrap(), semaphore.try_acquire().await.unwrap().unwrap());
     tokio::time::sleep(300 * SECOND).await;
     assert!(reader.held().await.unwrap() && permit.held().await.unwrap());

@@ -71,9 +71,10 @@ impl Loaded {
             self.account().count_call();
             meters.count_call();
         }
+        let deadline = ranking.deadline.or(origin.default_deadline(&limits)).map(Deadline::after);
         Ok(Call {
-            context: CallContext::new(self, outer, &permits, meters),
-            deadline: ranking.deadline.or(origin.default_deadline(&limits)).map(Deadline::after),
+            context: CallContext::new(self, outer, &permits, meters, deadline.map(|deadline| deadline.at)),
+            deadline,
             ranking,
             route,
             attendance: None,

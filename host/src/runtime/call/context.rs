@@ -3,10 +3,13 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use tokio::time::Instant;
+
 use super::meter::Meters;
 use super::permits::{OccupiedTurn, Permits, SharedLimits};
 use crate::account::turns::{CHAIN, Turns};
 use crate::guest::Caller;
+use crate::lock::overload::call::{CallWaits, TimedCall, poll_within};
 use crate::runtime::cpu::time_slice::Clock;
 use crate::runtime::error::GuestError;
 use crate::util::weak_set::WeakSet;
@@ -38,13 +41,58 @@ pub(crate) struct CallContext {
     outer: Option<Arc<Self>>,
     /// The hosts and ports of its open HTTP requests.
     pub(crate) upstreams: WeakSet<str>,
+    deadline: Option<Instant>,
+    /// Set if it is an HTTP request.
+    pub(crate) response: OnceLock<Arc<dyn ResponseLimit>>,
+    lock_waits: CallWaits,
+}
+
+/// The time that a handler has for its response.
+pub(crate) trait ResponseLimit: Send + Sync {
+    /// When the response has to begin; `None` once it has.
+    fn due(&self) -> Option<Instant>;
+
+    fn has_client_left(&self) -> bool;
+}
+
+impl TimedCall for CallContext {
+    /// An inner call ends with those around it.
+    fn deadline(&self) -> Option<Instant> {
+        self.chain().flat_map(|call| [call.deadline, call.response.get().and_then(|limit| limit.due())]).flatten().min()
+    }
+
+    fn waits(&self) -> &CallWaits {
+        &self.lock_waits
+    }
+
+    fn is_dispensable(&self) -> Option<bool> {
+        let has_left = self.chain().filter_map(|call| call.response.get()).last()?.has_client_left();
+        Some(has_left && !self.chain().any(|call| call.lock_waits.has_effects()))
+    }
 }
 
 impl CallContext {
-    pub(super) fn new(limits: &impl SharedLimits, outer: Option<Arc<Self>>, permits: &Permits, meters: Meters) -> Arc<Self> {
+    pub(super) fn new(
+        limits: &impl SharedLimits,
+        outer: Option<Arc<Self>>,
+        permits: &Permits,
+        meters: Meters,
+        deadline: Option<Instant>,
+    ) -> Arc<Self> {
         let (caller, turns) = (Caller::new(limits.account().id(), limits.guest()), Arc::clone(limits.calls()));
         let occupied = permits.turn.as_ref().map_or_else(Weak::new, Arc::downgrade);
-        Arc::new(Self { caller, meters, turns, loan: OnceLock::new(), occupied, outer, upstreams: WeakSet::default() })
+        Arc::new(Self {
+            caller,
+            meters,
+            turns,
+            loan: OnceLock::new(),
+            occupied,
+            outer,
+            upstreams: WeakSet::default(),
+            deadline,
+            response: OnceLock::new(),
+            lock_waits: CallWaits::default(),
+        })
     }
 
     /// The turn of the nearest call that has one of `turns`.
@@ -94,7 +142,7 @@ impl CallContext {
         }
         // The clock needs system calls, which most calls can do without.
         let clock = (!self.meters.is_empty()).then(Clock::of_thread);
-        let polled = CALL.sync_scope(Arc::clone(self), poll);
+        let polled = CALL.sync_scope(Arc::clone(self), || poll_within(Arc::<Self>::clone(self), poll));
         if let Some(clock) = clock {
             self.meters.count_processor_time(clock.elapsed());
         }

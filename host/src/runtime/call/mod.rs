@@ -26,6 +26,7 @@ use super::cpu::threads::Run;
 use super::loaded::Loaded;
 use super::{GuestError, metrics};
 use crate::account::Account;
+use crate::lock::overload::call::TimedCall as _;
 use crate::spans;
 
 mod admission;
@@ -46,7 +47,7 @@ const NAMED_UPSTREAMS: usize = 5;
 
 /// The right of guest code to run, and the parts of the policy that were read when it got that right.
 pub(crate) struct Call {
-    context: Arc<CallContext>,
+    pub(super) context: Arc<CallContext>,
     deadline: Option<Deadline>,
     ranking: Ranking,
     route: Route,
@@ -122,6 +123,7 @@ struct RunningCall<R> {
 /// Only the log can name the open requests: the caller can get its error before or after the instance ends.
 impl<R> Drop for RunningCall<R> {
     fn drop(&mut self) {
+        self.call.context.report_end(false);
         let mut upstreams = self.call.context.upstreams.members();
         if !upstreams.is_empty() && self.call.deadline.is_some_and(Deadline::has_passed) {
             upstreams.sort_unstable();
@@ -150,6 +152,9 @@ impl<R> Future for RunningCall<R> {
         let _measured = account.measure();
         // A removal during the poll is also the cause of a trap.
         let end = context.compute(|| work.as_mut().poll(cx))?.map_err(|why| check_open().err().unwrap_or(why));
-        end.map_ok(|value| Returned { value, was_open: account.check_open().is_ok() })
+        end.map_ok(|value| {
+            context.report_end(true);
+            Returned { value, was_open: account.check_open().is_ok() }
+        })
     }
 }

@@ -200,7 +200,7 @@ impl World {
         let (ranking, mut permits) = (CallProfile { origin, depth, deadline: self.setup.deadline }.rank(), Permits::default());
         permits.take_turns(guest, origin, &ranking, outer.as_ref()).await.map_err(|why| why.reason)?;
         let (context, deadline) =
-            (CallContext::new(guest, outer, &permits, Meters::default()), ranking.deadline.map(Deadline::after));
+            (CallContext::new(guest, outer, &permits, Meters::default(), None), ranking.deadline.map(Deadline::after));
         let purpose = Purpose::Call { tenant: guest.account.number, depth: ranking.depth, calls_others: true };
         let capacity = if matches!(origin, Origin::Instance { .. }) {
             None

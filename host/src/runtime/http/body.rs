@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::error::Error as StdError;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -18,6 +19,9 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::disconnect::Attended;
 use super::handler::Handler;
+use crate::clock::after;
+use crate::lock::overload::call::TimedCall as _;
+use crate::runtime::call::context::{CallContext, ResponseLimit};
 
 /// What the bodies of one request and its handler tell each other.
 #[derive(Default)]
@@ -32,9 +36,34 @@ pub(super) struct Progress {
     pub(super) waits_for_client: AtomicBool,
     /// When it got the last one.
     read_at: Mutex<Option<Instant>>,
+    /// Since when the response is awaited, and `http_response`.
+    pub(super) awaited: OnceLock<(Instant, Duration)>,
+    has_responded: AtomicBool,
+    /// Whether the handler goes on without its client.
+    pub(super) has_client_left: AtomicBool,
+}
+
+impl ResponseLimit for Progress {
+    fn due(&self) -> Option<Instant> {
+        let &(since, limit) = self.awaited.get().filter(|_| !self.has_responded.load(Relaxed))?;
+        Some(after(self.read_at().map_or(since, |read| read.max(since)), limit))
+    }
+
+    fn has_client_left(&self) -> bool {
+        self.has_client_left.load(Relaxed)
+    }
 }
 
 impl Progress {
+    /// Notes that the response begins. Call it while the handler is polled.
+    pub(super) fn begin_response(&self) {
+        // If this was the limit that its locks have seen, the call has met it. Its response can take any time.
+        if let Some(call) = CallContext::current().filter(|call| call.waits().has_waited() && call.deadline() == self.due()) {
+            call.report_end(true);
+        }
+        self.has_responded.store(true, Relaxed);
+    }
+
     pub(super) fn read_at(&self) -> Option<Instant> {
         *self.read_at.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -57,6 +57,7 @@ impl Drop for Attended {
             // A handler that has not run has nothing to finish.
             && self.attendance.leave()
         {
+            self.progress.has_client_left.store(true, Relaxed);
             let (handler, awaited, end) = (self.handler.take(), self.awaited.take(), after(Instant::now(), self.grace));
             self.guest
                 .0

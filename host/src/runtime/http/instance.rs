@@ -61,7 +61,7 @@ impl Instance {
         // Dropped before the store, however this ends.
         let breaking = BreakOnDrop(Some(&progress));
         let scope = self.sandbox.begin_call(loaded);
-        let end = scope.run(pin!(self.handle(request, head, &attendance))).await?;
+        let end = scope.run(pin!(self.handle(request, head, &progress, &attendance))).await?;
         let has_responded = match end {
             Ok(has_responded) => has_responded,
             // A program that ends like this has said everything.
@@ -79,7 +79,13 @@ impl Instance {
     }
 
     /// Runs the handler until it has nothing more to do. The response begins before. False if the handler gave an error in its place.
-    async fn handle(&mut self, request: Request<WasiBody>, head: Head, attendance: &Attendance) -> wasmtime::Result<bool> {
+    async fn handle(
+        &mut self,
+        request: Request<WasiBody>,
+        head: Head,
+        progress: &Progress,
+        attendance: &Attendance,
+    ) -> wasmtime::Result<bool> {
         let exports = match &mut self.exports {
             Some(exports) => &*exports,
             unstarted @ None => {
@@ -106,6 +112,7 @@ impl Instance {
                 && let Some(head) = head.take()
             {
                 has_responded = response.is_ok();
+                progress.begin_response();
                 attendance.begin_response();
                 // The client may have gone.
                 let _ = head.send(response);

@@ -323,10 +323,12 @@ impl HttpGuest {
         let mut call =
             loaded.admit(Origin::Request(&limits), route).await.map_err(|why| Failure::refused(why, departed.len()))?;
         let attendance = Arc::clone(call.attendance.insert(Arc::default()));
+        call.context.response.get_or_init(|| Arc::<Progress>::clone(&progress));
         let (sender, head) = oneshot::channel();
         let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress), attendance: Arc::clone(&attendance) };
         let handler = self.start(callee, exchange, call, http_response).await.map_err(|why| Failure::before_call(&why))?;
-        let awaited = Some(AwaitedHead { head, since: Instant::now(), limit: http_response });
+        let &(since, limit) = progress.awaited.get_or_init(|| (Instant::now(), http_response));
+        let awaited = Some(AwaitedHead { head, since, limit });
         let mut attended = Attended { handler, awaited, progress, attendance, guest: self.clone(), grace };
         // The grace is for a client that leaves, not for a handler that has broken a limit.
         let (head, body) = self.head(&mut attended, max).await.inspect_err(|_| drop(attended.handler.take()))?.into_parts();

@@ -3,23 +3,44 @@
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+use super::locks::LockTable;
+use super::shared::SharedTable;
 use super::{BATCH, MemoryStore, open};
 use crate::clock::Millis;
 use crate::error::Error;
 use crate::names::{LockKeys, Prefix};
+use crate::store::locks::RIVAL_POLL;
 use crate::store::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, LeaseStatus, LockInfo, LockSelection, LockStore,
     QueueMode, Release, ReleaseOutcome, Renewal, Reply, Store, Token, Watch, already_released, check_adoptable,
 };
 
+/// The locks of all types. They are behind one mutex, because only one type holds a name at a time.
+#[derive(Debug, Default)]
+pub(super) struct LockTables {
+    pub(super) plain: LockTable,
+    shared: SharedTable,
+}
+
+impl LockTables {
+    /// Whether another type of lock holds the name.
+    fn has_rival(&self, lock: &LockKeys, now: Instant) -> bool {
+        lock.rival_keys().into_iter().any(|key| self.plain.is_held(key, now) || self.shared.is_held(key, now))
+    }
+}
+
 /// Calls a method of the table that has this type of lock. The present time is its last argument.
 macro_rules! on_table {
     ($store:ident.$method:ident($lock:ident $(, $argument:expr)*)) => {{
-        let now = Instant::now();
+        let (mut tables, now) = (open(&$store.locks), Instant::now());
+        on_table!(tables.$method($lock $(, $argument)*) at now)
+    }};
+    ($tables:ident.$method:ident($lock:ident $(, $argument:expr)*) at $now:ident) => {{
+        let tables: &mut LockTables = &mut $tables;
         if $lock.share().is_alone() {
-            open(&$store.locks).$method($lock, $($argument,)* now)
+            tables.plain.$method($lock, $($argument,)* $now)
         } else {
-            open(&$store.shared).$method($lock, $($argument,)* now)
+            tables.shared.$method($lock, $($argument,)* $now)
         }
     }};
 }
@@ -28,14 +49,22 @@ impl LockStore for MemoryStore {
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, queue_mode: QueueMode) -> Reply<'a, Attempt> {
         Box::pin(async move {
             let notify = |notification| self.watches.notify(lock.channel(), &notification);
-            let attempt = on_table!(self.attempt(lock, request, queue_mode, &notify));
+            let (mut tables, now) = (open(&self.locks), Instant::now());
+            let attempt = if tables.has_rival(lock, now) {
+                let last = on_table!(tables.wait_for_rival(lock, request, queue_mode.joins) at now);
+                last.map(|fence| Attempt::Busy { lease_left: Some(RIVAL_POLL), fence })
+            } else {
+                on_table!(tables.attempt(lock, request, queue_mode, &notify) at now)
+            };
             attempt.ok_or_else(|| already_released(self.address()))
         })
     }
 
     fn attempt_all<'a>(&'a self, locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> Reply<'a, AttemptAll> {
         Box::pin(async move {
-            let attempt = open(&self.locks).attempt_all(locks, request, fair, Instant::now());
+            let (mut tables, now) = (open(&self.locks), Instant::now());
+            let with_rival = locks.iter().position(|lock| tables.has_rival(lock, now));
+            let attempt = tables.plain.attempt_all(locks, request, fair, with_rival, now);
             attempt.ok_or_else(|| already_released(self.address()))
         })
     }
@@ -43,14 +72,17 @@ impl LockStore for MemoryStore {
     fn adopt<'a>(&'a self, lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Reply<'a, Option<Adopted>> {
         Box::pin(async move {
             check_adoptable(lock)?;
-            Ok(open(&self.locks).adopt(lock, old, new, Instant::now()))
+            Ok(open(&self.locks).plain.adopt(lock, old, new, Instant::now()))
         })
     }
 
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome> {
         Box::pin(async move {
-            let notify = |notification| self.watches.notify(lock.channel(), &notification);
-            Ok(on_table!(self.release(lock, release, &notify)))
+            let (mut tables, now) = (open(&self.locks), Instant::now());
+            // A waiter that gives up its place must not pass a name to those behind it that another type holds.
+            let may_grant = lock.share().is_alone() || !tables.has_rival(lock, now);
+            let notify = |notification| may_grant && self.watches.notify(lock.channel(), &notification);
+            Ok(on_table!(tables.release(lock, release, &notify) at now))
         })
     }
 
@@ -76,7 +108,11 @@ impl LockStore for MemoryStore {
     }
 
     fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32> {
-        Box::pin(async move { Ok(u32::try_from(on_table!(self.holders(lock))).unwrap_or(limit).min(limit)) })
+        Box::pin(async move {
+            let (mut tables, now) = (open(&self.locks), Instant::now());
+            let count = u32::try_from(on_table!(tables.holders(lock) at now)).unwrap_or(limit);
+            Ok(if tables.has_rival(lock, now) { limit } else { count.min(limit) })
+        })
     }
 
     fn inspect<'a>(&'a self, locks: LockSelection<'a>) -> Reply<'a, Vec<LockInfo>> {
@@ -111,8 +147,8 @@ impl MemoryStore {
     }
 
     async fn scan_locks(&self, prefix: &Prefix) -> Vec<LockInfo> {
-        let plain = |from: Option<&str>| open(&self.locks).inspect_batch(prefix, from, BATCH, Instant::now());
-        let shared = |from: Option<&str>| open(&self.shared).inspect_batch(prefix, from, BATCH, Instant::now());
+        let plain = |from: Option<&str>| open(&self.locks).plain.inspect_batch(prefix, from, BATCH, Instant::now());
+        let shared = |from: Option<&str>| open(&self.locks).shared.inspect_batch(prefix, from, BATCH, Instant::now());
         let mut locks = all_batches(plain).await;
         locks.extend(all_batches(shared).await);
         locks

@@ -8,6 +8,7 @@ use super::expiring::{Expiring, Slot};
 use super::fences::{Fences, wall_micros};
 use crate::clock::{Millis, after};
 use crate::names::{LockKeys, Prefix};
+use crate::store::locks::RIVAL_POLL;
 use crate::store::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, HolderInfo, LeaseStatus, LockInfo, Notification,
     QueueMode, Release, ReleaseOutcome, Token,
@@ -68,12 +69,24 @@ impl LockTable {
         Some(Attempt::Acquired { fence })
     }
 
-    /// `None` for a token that was released before.
+    /// An attempt while another type holds the name. Returns the last fence; `None` for a token that was released before.
+    pub(super) fn wait_for_rival(&mut self, lock: &LockKeys, request: &AcquireRequest, joins: bool, now: Instant) -> Option<u64> {
+        if self.fences.released(lock, &request.token, now).is_some() {
+            return None;
+        }
+        if joins {
+            self.join(lock, request, now);
+        }
+        Some(self.fences.last(lock, now))
+    }
+
+    /// `None` for a token that was released before. `with_rival` is the index of the first name that another type holds.
     pub(super) fn attempt_all(
         &mut self,
         locks: &[LockKeys],
         request: &AcquireRequest,
         fair: bool,
+        with_rival: Option<usize>,
         now: Instant,
     ) -> Option<AttemptAll> {
         let token = &request.token;
@@ -83,6 +96,7 @@ impl LockTable {
                 Some(slot) if slot.value == *token => {}
                 _ if self.fences.released(lock, token, now).is_some() => return None,
                 Some(slot) => return Some(AttemptAll::Busy { first, lease_left: slot.left(now) }),
+                None if with_rival == Some(first) => return Some(AttemptAll::Busy { first, lease_left: Some(RIVAL_POLL) }),
                 None if fair && self.first(lock, now).is_some() => {
                     return Some(AttemptAll::Busy { first, lease_left: None });
                 }
@@ -242,7 +256,11 @@ impl LockTable {
     }
 
     pub(super) fn holders(&self, lock: &LockKeys, now: Instant) -> u64 {
-        self.held.get(lock.key(), now).is_some().into()
+        self.is_held(lock.key(), now).into()
+    }
+
+    pub(super) fn is_held(&self, key: &str, now: Instant) -> bool {
+        self.held.get(key, now).is_some()
     }
 
     pub(super) fn inspect(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {

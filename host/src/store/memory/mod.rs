@@ -11,8 +11,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
 use self::entries::Entries;
-use self::locks::LockTable;
-use self::shared::SharedTable;
+use self::lock_store::LockTables;
 use self::watches::Watches;
 use super::{KeyLocation, Replicas, Reply, Store};
 #[cfg(test)]
@@ -33,8 +32,7 @@ const BATCH: usize = 256;
 /// A store in the memory of this process. Its locks exclude only users of the same value.
 #[derive(Debug, Default)]
 pub struct MemoryStore {
-    locks: Mutex<LockTable>,
-    shared: Mutex<SharedTable>,
+    locks: Mutex<LockTables>,
     entries: Mutex<Entries>,
     watches: Watches,
 }
@@ -49,7 +47,7 @@ impl MemoryStore {
     /// Loses a lock, as a failover can.
     #[cfg(test)]
     pub(crate) fn forget(&self, lock: &LockKeys) {
-        open(&self.locks).forget(lock, Instant::now());
+        open(&self.locks).plain.forget(lock, Instant::now());
     }
 }
 

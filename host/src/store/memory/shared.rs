@@ -155,6 +155,19 @@ impl SharedTable {
         })
     }
 
+    /// An attempt while another type holds the name. Returns the last fence; `None` for a token that was released before.
+    pub(super) fn wait_for_rival(&mut self, lock: &LockKeys, request: &AcquireRequest, joins: bool, now: Instant) -> Option<u64> {
+        self.with(lock, now, |state, fences| {
+            if fences.released(lock, &request.token, now).is_some() {
+                return None;
+            }
+            if joins {
+                state.join(lock.share(), request, now);
+            }
+            Some(fences.last(lock, now))
+        })
+    }
+
     pub(super) fn release(&mut self, lock: &LockKeys, release: Release<'_>, notify: Notify<'_>, now: Instant) -> ReleaseOutcome {
         let Release { token, withdraws, .. } = release;
         self.with(lock, now, |state, fences| {
@@ -205,6 +218,10 @@ impl SharedTable {
     pub(super) fn holders(&self, lock: &LockKeys, now: Instant) -> u64 {
         let Some(state) = self.locks.get(lock.key(), now) else { return 0 };
         state.value.holders.iter().filter(|holder| holder.lives(now)).count() as u64
+    }
+
+    pub(super) fn is_held(&self, key: &str, now: Instant) -> bool {
+        self.locks.get(key, now).is_some_and(|state| state.value.holders.iter().any(|holder| holder.lives(now)))
     }
 
     pub(super) fn inspect(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {

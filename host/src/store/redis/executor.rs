@@ -13,6 +13,7 @@ use super::connection::deadline::has_passed;
 use super::connection::identity::{ServerKind, is_replica};
 use super::connection::request_error::RequestError;
 use super::connection::{Effect, OpenConnection, Path};
+use super::locks::eviction::Question;
 use super::scripts::repetition::Repetition;
 use super::scripts::request::Request;
 use super::server::{Server, WriteAdmission};
@@ -47,6 +48,8 @@ pub(super) struct Executor {
     congested: Mutex<Weak<Server>>,
     /// Whether its requests count as uses of their keys: see [`no_touch`].
     touches: bool,
+    /// Whether it grants locks on a server that may delete them.
+    allows_lock_eviction: bool,
 }
 
 /// A request without a final answer.
@@ -90,8 +93,8 @@ enum Unsent {
 
 impl Executor {
     /// An executor for the servers of `topology`. A request may take `timeout`.
-    pub(super) fn new(topology: Topology, timeout: Duration) -> Self {
-        Self { path: topology.path(), topology, timeout, congested: Mutex::default(), touches: true }
+    pub(super) fn new(topology: Topology, timeout: Duration, allows_lock_eviction: bool) -> Self {
+        Self { path: topology.path(), topology, timeout, congested: Mutex::default(), touches: true, allows_lock_eviction }
     }
 
     /// The same for requests that do not count as uses of their keys, where the servers allow that.
@@ -115,6 +118,11 @@ impl Executor {
         &self.topology
     }
 
+    /// Whether it grants locks on a server that may delete them.
+    pub(super) fn allows_lock_eviction(&self) -> bool {
+        self.allows_lock_eviction
+    }
+
     /// The deadline of an operation that begins now.
     pub(super) fn deadline(&self) -> Instant {
         Instant::now() + self.timeout
@@ -133,8 +141,9 @@ impl Executor {
         let is_usual = self.touches && (!effect.can_be_paused || owner.admit_write(begun) == WriteAdmission::Sent);
         let path = self.path_of(request, &owner);
         let rest = {
-            let live =
-                open_connection(&owner, path, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request));
+            let live = open_connection(&owner, path, effect)
+                .filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request))
+                .filter(|live| !self.depends_on_eviction(request) || live.eviction().is_settled(begun));
             let first = match live {
                 Some(live) => {
                     // The module `backlog` says why these waits are unconstrained.
@@ -321,23 +330,56 @@ impl Executor {
         for pending in group.extract_if(.., |pending| !can_serve(&live, &pending.request)) {
             pending.answer = Some(Err(proxy::apart()));
         }
+        let question = self.check_eviction(&live, &mut group);
         if group.is_empty() {
             return;
         }
         let (loads, is_untouching) = (loads(&group), !self.touches && live.may_have_no_touch());
-        let replies = match live.ask_all(&server, &pipeline(&group, &loads, is_untouching), effect).await {
-            Ok(replies) => {
+        let (mut commands, has_question) = (pipeline(&group, &loads, is_untouching), question.is_some());
+        if let Some(question) = &question {
+            commands.add_command(question.command());
+        }
+        let replies = match live.ask_all(&server, &commands, effect).await {
+            Ok(mut replies) => {
+                if let Some(question) = question {
+                    question.answer(&live, &replies.pop().unwrap_or(Value::Nil), self.deadline()).await;
+                }
                 let mut replies = if is_untouching { no_touch::without_switches(&live, replies) } else { replies }.into_iter();
                 // The replies to `SCRIPT LOAD` and `ASKING` come first. If a script was not loaded, its request tells.
                 let own = |(pending, loads): (&&mut Pending<'_>, bool)| {
                     let reply = replies.nth(usize::from(loads) + usize::from(pending.asking));
-                    reply.ok_or_else(|| RequestError::Unexpected("there are fewer replies than requests".into()))
+                    let reply = reply.ok_or_else(|| RequestError::Unexpected("there are fewer replies than requests".into()))?;
+                    if has_question { unless_evicting(&live, &pending.request, reply) } else { Ok(reply) }
                 };
                 group.iter().zip(loads).map(own).collect()
             }
             Err(fault) => vec![Err(fault); group.len()],
         };
         self.receive(&server, &live, group.into_iter().zip(replies).collect()).await;
+    }
+
+    fn depends_on_eviction(&self, request: &Request<'_>) -> bool {
+        !self.allows_lock_eviction && request.new_hold().is_some()
+    }
+
+    /// Refuses the requests for locks that the server is known to evict, or returns the question to send behind them. With the
+    /// question they are sent in any case: the policy may have changed, or the server may redirect them.
+    fn check_eviction(&self, live: &OpenConnection, group: &mut Vec<&mut Pending<'_>>) -> Option<Question> {
+        if !group.iter().any(|pending| self.depends_on_eviction(&pending.request)) {
+            return None;
+        }
+        let question = live.eviction().question();
+        for pending in group.iter_mut() {
+            let Some(refusal) = live.eviction().refusal(&pending.request) else { continue };
+            match pending.request.without_handoff() {
+                // Its waiter then asks for the lock, and is refused.
+                Some(release) => pending.request = release,
+                None if question.is_none() => pending.answer = Some(Err(refusal)),
+                None => {}
+            }
+        }
+        group.retain(|pending| pending.answer.is_none());
+        question
     }
 
     /// Records the replies that came over one connection. Only a primary can end a lock or a claim: a demoted server serves its
@@ -513,6 +555,17 @@ fn open_connection(server: &Server, path: Path, effect: Effect) -> Option<Arc<Op
 /// Whether a connection leads to a server that can serve a request.
 fn can_serve(live: &OpenConnection, request: &Request<'_>) -> bool {
     !request.needs_all_keys() || live.identity().kind == ServerKind::Single
+}
+
+/// The reply to a request, unless the server that carried it out has just said that it may evict its lock.
+fn unless_evicting(live: &OpenConnection, request: &Request<'_>, reply: Value) -> Result<Value, RequestError> {
+    match live.eviction().refusal(request) {
+        Some(refusal) if !request.releases() && !matches!(reply, Value::ServerError(_)) => {
+            request.mark_stray();
+            Err(refusal)
+        }
+        _ => Ok(reply),
+    }
 }
 
 /// Which requests are preceded by `SCRIPT LOAD`. Each script is loaded once for all requests that need it.

@@ -2,11 +2,13 @@
 //!
 //! | name | | labels besides `server` | |
 //! | --- | --- | --- | --- |
+//! | `bellwether_store_confirmation` | gauge | `kind` | 1 for the way in which the server's replicas confirm locks, and 0 for the others |
 //! | `bellwether_store_down` | gauge | | 1 while a server is down, and 0 once it is back |
 //! | `bellwether_store_failures_total` | counter | `cause` | requests that were not answered, as there was no connection or no reply in time |
 //! | `bellwether_store_refused_total` | counter | | requests of caches that failed at once, because the server was known to be down |
 //!
 //! - `server`: its host and port, or the service that Sentinels know it by. There are as many as the store has servers.
+//! - `kind`: the name of a [`Confirmation`].
 //! - `cause`: `unreachable`, as there was no connection; `refused`, as the server did not take the credentials; `timeout`; `other`.
 //!
 //! A server is down from the first request that gets no sign of life until it answers again. The log reports both. Misses
@@ -15,8 +17,10 @@
 use std::fmt::Display;
 
 use super::connection::request_error::RequestError;
+use crate::store::Confirmation;
 use crate::telemetry::recorders::to_recorders;
 
+const CONFIRMATION: &str = "bellwether_store_confirmation";
 const DOWN: &str = "bellwether_store_down";
 const FAILURES: &str = "bellwether_store_failures_total";
 const REFUSED: &str = "bellwether_store_refused_total";
@@ -24,9 +28,18 @@ const REFUSED: &str = "bellwether_store_refused_total";
 /// Describes the metrics to the recorder. Opening a store does this; call it if the recorder is installed later.
 pub(super) fn describe() {
     to_recorders! {
+        describe_gauge!(CONFIRMATION, Unit::Count, "1 for the way in which the replicas of a server confirm locks");
         describe_gauge!(DOWN, Unit::Count, "1 while a server of the store is down");
         describe_counter!(FAILURES, Unit::Count, "requests that a server of the store did not answer");
         describe_counter!(REFUSED, Unit::Count, "requests of caches that failed at once, because the server was down");
+    }
+}
+
+/// Records how the replicas of a server confirm locks.
+pub(super) fn confirmation(server: &dyn Display, present: Confirmation) {
+    for kind in [Confirmation::Wait, Confirmation::Direct, Confirmation::NoReplica, Confirmation::Impossible] {
+        let value = if kind == present { 1.0 } else { 0.0 };
+        to_recorders!(gauge!(CONFIRMATION, "server" => server.to_string(), "kind" => kind.as_str()).set(value));
     }
 }
 
@@ -41,7 +54,9 @@ pub(super) fn failed(server: &dyn Display, fault: &RequestError) {
         RequestError::Unreachable(_) | RequestError::Lost(_) => "unreachable",
         RequestError::Refused(_) => "refused",
         RequestError::TimedOut(_) => "timeout",
-        RequestError::Answer(_) | RequestError::Unexpected(_) | RequestError::Unusable(_) => "other",
+        RequestError::Answer(_) | RequestError::Unexpected(_) | RequestError::Unusable(_) | RequestError::EvictsLocks(_) => {
+            "other"
+        }
     };
     to_recorders!(counter!(FAILURES, "server" => server.to_string(), "cause" => cause).increment(1));
 }

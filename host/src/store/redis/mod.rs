@@ -61,8 +61,6 @@ pub(crate) struct RedisStore {
     /// The name of this process in the queues of locks. Random, and not secret.
     client: String,
     replicas: RedisReplicas,
-    /// Whether the store has checked, or is about to, if its servers may delete locks.
-    eviction_checked: Arc<AtomicBool>,
     /// Whether a server has refused a script with keys of several slots, although the address is not that of a cluster.
     has_shards: AtomicBool,
     /// The same store over the connections for renewals, which are opened when the first one is due.
@@ -83,7 +81,7 @@ impl RedisStore {
             Kind::Server | Kind::Sentinel { .. } => Topology::One(Primary::new(connector, response_timeout)),
             Kind::Cluster => Topology::Many(Cluster::new(&connector, address.endpoints.clone(), response_timeout)),
         };
-        let store = Self::with_all_paths(&topology, response_timeout, address)?;
+        let store = Self::with_all_paths(&topology, builder, address)?;
         let deadline = Instant::now() + connect_timeout;
         let reached = match store.executor.topology() {
             Topology::One(primary) => primary.server.connect(Path::Shared, deadline).await.map(drop),
@@ -98,8 +96,8 @@ impl RedisStore {
     }
 
     /// A store with those for renewals and scans. None of them is connected yet.
-    fn with_all_paths(topology: &Topology, response_timeout: Duration, address: &RedisAddress) -> Result<Self, Error> {
-        let executor = |path| Executor::new(topology.over(path), response_timeout);
+    fn with_all_paths(topology: &Topology, builder: &StoreBuilder, address: &RedisAddress) -> Result<Self, Error> {
+        let executor = |path| Executor::new(topology.over(path), builder.options.response_timeout, builder.allow_lock_eviction);
         let shared = Self::unconnected(executor(Path::Shared), address)?;
         // A release over these connections has to name the same place in a queue.
         let renewals = Self { client: shared.client.clone(), ..Self::unconnected(executor(Path::Renewals), address)? };
@@ -122,7 +120,7 @@ impl RedisStore {
         let clock = ServerClock::new(topology.clone(), timeout);
         let executor = Arc::new(executor);
         let subscriptions = Subscriptions::new(Arc::clone(&executor));
-        let (batching, eviction_checked) = (Arc::new(Batching::new(Arc::clone(&executor))), Arc::default());
+        let batching = Arc::new(Batching::new(Arc::clone(&executor)));
         Ok(Self {
             address: shown,
             executor,
@@ -132,7 +130,6 @@ impl RedisStore {
             clock,
             client,
             replicas,
-            eviction_checked,
             has_shards: AtomicBool::new(false),
             renewals: None,
             untouching: None,
@@ -268,8 +265,10 @@ impl Store for RedisStore {
 
     fn eviction_of_locks(&self) -> Reply<'_, Option<String>> {
         async move {
-            let policy = locks::eviction::policy(self.executor.topology(), self.executor.timeout()).await;
-            policy.map_err(|fault| self.error(fault, ""))
+            if self.executor.allows_lock_eviction() {
+                return Ok(None);
+            }
+            locks::eviction::policy(&self.executor).await.map_err(|fault| self.error(fault, ""))
         }
         .boxed()
     }

@@ -1,4 +1,4 @@
-//! Made-up replicas, for unit tests of locks of kind quorum.
+//! Made-up replicas, for unit tests of the confirmation of locks.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use crate::names::LockKeys;
-use crate::store::{ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
+use crate::store::{Confirmation, Demand, ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
 
 /// Replicas that give the answer that a test has set, a millisecond after they are asked.
 #[derive(Debug)]
@@ -46,11 +46,30 @@ impl Fleet {
 }
 
 impl Replicas for Fleet {
-    fn route(&self, _: &LockKeys) -> Route {
-        Route(self.route.load(Ordering::Relaxed))
+    fn route(&self, _: &LockKeys, _: Demand) -> Route {
+        Route { connection: self.route.load(Ordering::Relaxed), redirections: 0 }
     }
 
-    fn start_poll<'a>(&'a self, _: &'a LockKeys, _: &'a Token, _: Option<Instant>, route: Route) -> Box<dyn ReplicaPoll + 'a> {
+    fn is_alone(&self, _: &LockKeys, _: Route) -> bool {
+        matches!(*self.copies.lock().unwrap(), ReplicaAcks::Counted { most: 0, .. })
+    }
+
+    fn awaited(&self, _: &LockKeys) -> String {
+        "its replicas are made up".to_owned()
+    }
+
+    fn confirmations(&self) -> Reply<'_, Vec<(String, Confirmation)>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    fn start_poll<'a>(
+        &'a self,
+        _: &'a LockKeys,
+        _: &'a Token,
+        _: Option<Instant>,
+        route: Route,
+        _: Demand,
+    ) -> Box<dyn ReplicaPoll + 'a> {
         self.surveys.fetch_add(1, Ordering::Relaxed);
         Box::new(FleetPoll { fleet: self, route, due: None })
     }
@@ -82,7 +101,7 @@ impl ReplicaPoll for FleetPoll<'_> {
             let Some(due) = self.due else { return std::future::pending().await };
             sleep_until(due).await;
             self.due = None;
-            let moved = self.route.0 != self.fleet.route.load(Ordering::Relaxed);
+            let moved = self.route.connection != self.fleet.route.load(Ordering::Relaxed);
             Ok(if moved { ReplicaAcks::Moved } else { *self.fleet.copies.lock().unwrap() })
         })
     }

@@ -13,7 +13,7 @@ use crate::measure::{Figure, median, micros};
 use crate::pinned;
 use crate::report::Report;
 
-const TASKS: usize = 64;
+pub(super) const TASKS: usize = 64;
 
 /// The number of cycles of each task in a round.
 const CALLS: usize = 200;
@@ -83,19 +83,19 @@ async fn on_a_cluster(rounds: usize, report: &mut Report) -> anyhow::Result<()> 
 }
 
 /// How long each round took, and how much processor time it cost the servers.
-struct Rounds {
+pub(super) struct Rounds {
     servers: Vec<String>,
     times: Vec<Duration>,
     server_times: Vec<Duration>,
 }
 
 impl Rounds {
-    fn on(servers: Vec<String>) -> Self {
+    pub(super) fn on(servers: Vec<String>) -> Self {
         Self { servers, times: Vec::new(), server_times: Vec::new() }
     }
 
     /// Measures a round. A cycle gets a clone of `state`, and the number of its task.
-    async fn add<S, F>(&mut self, state: &S, cycle: fn(S, usize) -> F) -> anyhow::Result<()>
+    pub(super) async fn add<S, F>(&mut self, state: &S, cycle: fn(S, usize) -> F) -> anyhow::Result<()>
     where
         S: Clone + Send + 'static,
         F: Future<Output = anyhow::Result<()>> + Send + 'static,
@@ -107,7 +107,7 @@ impl Rounds {
         Ok(())
     }
 
-    fn time(&mut self, case: &str, reference: &mut Self) -> Figure {
+    pub(super) fn time(&mut self, case: &str, reference: &mut Self) -> Figure {
         per_cycle(case, &mut self.times, &mut reference.times)
     }
 

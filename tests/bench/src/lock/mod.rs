@@ -21,6 +21,7 @@ mod peers;
 mod quorum;
 mod raw;
 mod renewal;
+mod replicated;
 mod uncontended;
 pub(crate) mod worker;
 pub(crate) mod writers;
@@ -39,6 +40,7 @@ pub(crate) async fn run_alone(server: &Server, rounds: usize, report: &mut Repor
     counted::native(&["lock-acquire-release"], report).await?;
     uncontended::run(server, rounds, report)?;
     concurrent::run(server, rounds, report).await?;
+    replicated::run(rounds, report).await?;
     quorum::run(report).await
 }
 

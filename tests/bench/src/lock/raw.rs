@@ -65,9 +65,10 @@ impl RawLocks {
     }
 
     /// Like [`Self::confirmed_cycle`], with our scripts on the primary and our question to the replicas.
-    pub(super) async fn scripts_cycle(&mut self, keys: &[String; 5], replicas: &[MultiplexedConnection]) -> anyhow::Result<()> {
+    pub(super) async fn scripts_cycle(&mut self, keys: &[String; 7], replicas: &[MultiplexedConnection]) -> anyhow::Result<()> {
         let (token, [acquire, release]) = (format!("{0:016x}{0:016x}@bench:1234", new_token()), &*OURS);
         let mut acquire = acquire.key(&keys[..2]);
+        acquire.key(&keys[5..]);
         let _fence: u64 = acquire.arg(&token).arg(lease()?).arg(lease()? + 300_000).invoke_async(&mut self.connection).await?;
         let asked = replicas.iter().map(async |replica| {
             let (mut replica, mut question) = (replica.clone(), redis::pipe());
@@ -76,7 +77,7 @@ impl RawLocks {
             anyhow::Ok(())
         });
         try_join_all(asked).await?;
-        let _released: u64 = release.key(&keys[..]).arg(&token).arg("PUBLISH").invoke_async(&mut self.connection).await?;
+        let _released: u64 = release.key(&keys[..5]).arg(&token).arg("PUBLISH").invoke_async(&mut self.connection).await?;
         Ok(())
     }
 
@@ -97,8 +98,8 @@ impl RawLocks {
 }
 
 /// The keys that our scripts get for a lock, in the slot of this name.
-pub(super) fn script_keys(slot: &str) -> [String; 5] {
-    ["", ":fence", ":queue", ":alive", ":grant:"].map(|part| format!("{{{slot}}}:bare{part}"))
+pub(super) fn script_keys(slot: &str) -> [String; 7] {
+    ["", ":fence", ":queue", ":alive", ":grant:", ":rw", ":permits"].map(|part| format!("{{{slot}}}:bare{part}"))
 }
 
 /// A token is new each time, so that a replica that lags does not seem to have the current one.

@@ -1,11 +1,11 @@
 //! No two attempts hold a lock at once unless their modes allow it, and no release deletes the lock of another holder.
 
 use super::{Attempt, Figures, Rules, fault_at};
-use crate::history::{History, LockMode, Span};
+use crate::history::{Failover, History, LockMode, Span};
 
 /// Counts overlaps by fault. If the kind excludes overlaps whatever fails, each one is a violation. For other kinds, an
-/// overlap is a violation unless a replica took over after, or shortly before, the first of the two attempts acquired
-/// the lock.
+/// overlap is a violation unless an operator promoted a replica after, or shortly before, the first of the two attempts
+/// acquired the lock. Beside clients of another release, any failover excuses it.
 pub(super) fn check(
     attempts: &[Attempt],
     excludes: bool,
@@ -28,7 +28,8 @@ pub(super) fn check(
                 figures.longest_overlap = figures.longest_overlap.max(time);
                 *figures.overlaps_by_fault.entry(fault_at(history, span.from, rules.recovery_time)).or_default() += 1;
                 let both = Span { from: earlier.from.min(span.from), to: span.to.min(earlier.to) };
-                if excludes || !may_have_failed_over(history, attempt.lock, both, rules.recovery_time) {
+                let mut failovers = failovers_within(history, attempt.lock, both, rules.recovery_time);
+                if excludes || !failovers.any(|failover| failover.by_operator || history.has_released_clients) {
                     violations.push(format!("{attempt}: overlapped for {} µs with {other}", time / 1000));
                 }
                 break;
@@ -41,11 +42,20 @@ pub(super) fn check(
     }
 }
 
-/// Whether a replica may have replaced the primary of a lock within a span. The recovery time before the span counts
-/// too, because a late answer may still come from the old primary.
+/// Whether a replica may have replaced the primary of a lock within a span.
 pub(super) fn may_have_failed_over(history: &History, lock: &str, within: Span, recovery_time: u64) -> bool {
+    failovers_within(history, lock, within, recovery_time).next().is_some()
+}
+
+/// The recovery time before the span counts too, because a late answer may still come from the old primary.
+fn failovers_within<'a>(
+    history: &'a History,
+    lock: &'a str,
+    within: Span,
+    recovery_time: u64,
+) -> impl Iterator<Item = &'a Failover> {
     let within = Span { from: within.from.saturating_sub(recovery_time), ..within };
-    history.failovers.iter().any(|failover| lock.ends_with(&failover.tag) && failover.span.intersection(within).is_some())
+    history.failovers.iter().filter(move |failover| lock.ends_with(&failover.tag) && failover.span.intersection(within).is_some())
 }
 
 fn are_compatible(one: LockMode, other: LockMode, count: u32) -> bool {

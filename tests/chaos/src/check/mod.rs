@@ -9,12 +9,12 @@
 //!
 //! The store *serves* while each primary has its data and answers. That includes moving hash slots, and slow links that
 //! carry 400 to 700 kB/s with a delay of up to 40 ms. If an address moves and the old primary keeps accepting writes, the
-//! next 12 s count as a failover.
+//! next 12 s count as a failover. A primary whose only replica is silent serves caches, and no locks.
 //!
 //! A run fails if:
 //!
 //! - two holders overlap where `docs/reference/locks.md#who-can-hold-a-lock-at-the-same-time` rules that out. That
-//!   includes every kind of lock if no replica has taken over since before the first holder acquired.
+//!   includes every kind of lock, unless an operator has promoted a replica since before the first holder acquired.
 //! - a counter is above its confirmed and uncertain increments, or on one server below the confirmed ones
 //! - a fencing token does not rise, a release deletes what another holds, or a server outside the cluster gets a key
 //! - a lock that the current primary has is reported lost. Either the lock is gone without a failover, or a renewed lease

@@ -61,7 +61,7 @@ impl HistoryBuilder {
 
     fn failover(mut self, tag: &str, from: u64, to: u64) -> Self {
         let span = Span { from: millis(from), to: millis(to) };
-        self.0.failovers.push(Failover { tag: tag.into(), span });
+        self.0.failovers.push(Failover { tag: tag.into(), span, by_operator: true });
         self
     }
 

@@ -8,7 +8,7 @@ use bellwether_tests::{Server, ServerOptions, until};
 use super::schedule::{FOLLOW_TIME, OldPrimary};
 use super::{FaultLog, sleep_within};
 use crate::clock::now;
-use crate::history::{Failover, Span};
+use crate::history::{Failover, Service, Span};
 use crate::lock_kind::TAGS;
 use crate::network::{Effect, Redirect, Traffic};
 use crate::servers::{SEEDS, Servers};
@@ -33,9 +33,14 @@ pub(super) fn move_address(servers: &mut Servers, old: OldPrimary, log: &mut Fau
         managed.move_address(&network);
         std::thread::sleep(FOLLOW_TIME);
         let span = Span { from, to: now() };
-        log.failovers.extend(TAGS.map(|tag| Failover { tag: tag.to_owned(), span }));
+        log.failovers.extend(TAGS.map(|tag| Failover { tag: tag.to_owned(), span, by_operator: true }));
     }
-    log.store_serves();
+    // Each lock waits for the only replica.
+    log.next_phase(match old {
+        OldPrimary::FallsBehind => Service::Unreplicated,
+        OldPrimary::Follows(delay) if !delay.is_zero() => Service::Slow,
+        OldPrimary::Follows(_) | OldPrimary::StaysPrimary => Service::Prompt,
+    });
     Ok(())
 }
 

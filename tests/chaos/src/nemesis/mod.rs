@@ -11,7 +11,7 @@ use crate::clock::now;
 use crate::history::{Failover, Outage, Service, Span};
 use crate::lock_kind::TAGS;
 use crate::network::{Effect, Traffic};
-use crate::servers::Servers;
+use crate::servers::{FailoverMode, Servers};
 
 mod address;
 mod migration;
@@ -32,6 +32,8 @@ pub(crate) struct FaultLog {
     pub(crate) keys_at_strangers: Vec<String>,
     /// Why the run ended early, if it did.
     pub(crate) aborted: Option<String>,
+    /// Whether the present fault promotes a replica that may lack writes of the primary.
+    is_operator_at_work: bool,
     /// When the primaries were last checked, and their epochs.
     last_epochs: Option<(u64, Vec<Option<String>>)>,
 }
@@ -85,7 +87,11 @@ impl FaultLog {
             for (tag, (before, after)) in TAGS.into_iter().zip(before.into_iter().zip(epochs)) {
                 // An unknown epoch may be a new one.
                 if before.is_none() || before != after {
-                    self.failovers.push(Failover { tag: tag.to_owned(), span: Span { from, to } });
+                    self.failovers.push(Failover {
+                        tag: tag.to_owned(),
+                        span: Span { from, to },
+                        by_operator: self.is_operator_at_work,
+                    });
                 }
             }
         }
@@ -103,6 +109,9 @@ pub(crate) fn inject_server_faults(servers: &mut Servers, steps: &[ScheduledFaul
         let lock = TAGS.get(step.target % TAGS.len()).copied().unwrap_or_default();
         log.detect_failovers(servers);
         log.begin(step.fault);
+        // A primary of a cluster that agrees to a failover waits for the replica. Sentinels do not ask the primary.
+        log.is_operator_at_work =
+            matches!(step.fault, ServerFault::Failover(mode, _) if mode != FailoverMode::Agreed || servers.cluster().is_err());
         let result = inject_and_recover(servers, step, lock, end, &mut log);
         // After an error, nothing shows when the servers will be healthy again.
         if result.is_ok() {
@@ -111,6 +120,7 @@ pub(crate) fn inject_server_faults(servers: &mut Servers, steps: &[ScheduledFaul
             log.store_fails();
         }
         log.detect_failovers(servers);
+        log.is_operator_at_work = false;
         *log.counts.entry(step.fault.name()).or_default() += 1;
         if let Err(error) = result {
             log.aborted = Some(format!("after {}: {error:#}", step.fault.name()));

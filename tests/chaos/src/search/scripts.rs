@@ -34,11 +34,15 @@ impl Scripts {
     /// The name of a request: its command, or the last file of its script.
     pub(super) fn name(&self, words: &[String]) -> String {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        if let [command, _, source] = words
-            && command == "SCRIPT"
+        let is = |name: &str| words.first().is_some_and(|command| command == name);
+        let source = if is("SCRIPT") { words.get(2) } else { words.get(1).filter(|_| is("EVAL")) };
+        if let Some(source) = source
             && let Some((name, _)) = self.files.iter().find(|(_, text)| source.ends_with(*text))
         {
             loaded.insert(redis::Script::new(source).get_hash().to_owned(), (name.clone(), source.clone()));
+            if is("EVAL") {
+                return name.clone();
+            }
         }
         let script = words.get(1).and_then(|digest| loaded.get(digest)).map(|(name, _)| name);
         script.or(words.first()).cloned().unwrap_or_default()

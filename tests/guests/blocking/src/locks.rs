@@ -69,6 +69,7 @@ pub(crate) fn own_holds() -> Result<()> {
         let (lock, both) = (Lock::open("own", options.clone())?, MultiLock::open(["another", "own"], options)?);
         let guard = lock.acquire()?;
         assert!(is_refused(lock.acquire()) && is_refused(lock.acquire_within(MINUTE)) && is_refused(both.acquire()));
+        assert!(is_refused(Semaphore::open("own", 2, LockOptions::default())?.acquire()));
         guard.release()?;
         let guard = both.acquire()?;
         assert!(is_refused(lock.acquire()));

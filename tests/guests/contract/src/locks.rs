@@ -35,8 +35,8 @@ pub(crate) fn default_lease() {
 
 pub(crate) fn targets() {
     let (one, all) = (Target::One("a".into()), Target::All(vec!["b".into(), "a".into(), "b".into()]));
-    let (read, write) = (Target::Read("a".into()), Target::Write("a".into()));
-    let permit = Target::Permit(Semaphore { name: "a".into(), permits: 3 });
+    let (read, write) = (Target::Read("book".into()), Target::Write("book".into()));
+    let permit = Target::Permit(Semaphore { name: "pool".into(), permits: 3 });
 
     let guards = [&all, &read, &read, &permit].map(|target| take(&open(target)));
     assert_eq!([&one, &read, &write, &permit].map(|target| open(target).available().unwrap()), [0, 0, 0, 2]);

@@ -31,6 +31,8 @@ pub(crate) fn relay(asked: &Fields) -> Result<String, ErrorCode> {
     });
     sent.subscribe().block();
     let reply = sent.get().unwrap().unwrap()?;
+    let late = body.as_ref().filter(|_| text("writes-late").is_some());
+    let is_written = is_written && late.is_none_or(|body| body.write().unwrap().blocking_write_and_flush(b"x").is_ok());
     let body = crate::read_reply(&reply.consume().unwrap())?;
     let body = if body.len() > 100 { format!("{} bytes", body.len()) } else { String::from_utf8(body).unwrap() };
     Ok(format!("{} {body}{}", reply.status(), if is_written { "" } else { "; the upload failed" }))

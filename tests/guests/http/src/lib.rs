@@ -56,6 +56,15 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 drop(Lock::open(name, LockOptions::default()).unwrap().acquire().await.unwrap());
                 Ok(respond(200, b"waited".to_vec()))
             }
+            // Takes a lock, and then never responds.
+            ["stall", name] => match Lock::open(name, LockOptions::default()).unwrap().acquire().await {
+                Ok(guard) => {
+                    drop(guard);
+                    wasip3::clocks::monotonic_clock::wait_for(u64::from(u32::MAX) * 1_000).await;
+                    Ok(respond(200, Vec::new()))
+                }
+                Err(why) => Ok(respond(503, why.to_string().into())),
+            },
             // Forwards what came in to another host, and answers with its answer.
             ["fetch", scheme, authority, timeout] => {
                 let (_no_trailers, trailers) = wit_future::new(|| Ok(None));

@@ -108,7 +108,7 @@ async fn multi(names: &[&str]) {
 
 async fn hold_and_trap(name: &str) {
     let _reader = reading(name).unwrap().acquire(Wait::None).await.unwrap().unwrap();
-    let _permit = permit(name, 1).unwrap().acquire(Wait::None).await.unwrap().unwrap();
-    let _both = many(&[name, "other"]).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let _permit = permit("pool", 1).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let _both = many(&["one", "other"]).unwrap().acquire(Wait::None).await.unwrap().unwrap();
     panic!("trapped while holding locks of all types");
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use bellwether::cache::CacheSettings;
 use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches};
-use bellwether_tests::Server;
 use bellwether_tests::wait::PATIENCE;
+use bellwether_tests::{Cluster, Server};
 use futures_util::future::join_all;
 
 /// The response timeout.
@@ -154,38 +154,133 @@ async fn failing_source_is_not_asked_by_every_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deleted_value_does_not_return_whatever_the_server_has_refused() {
+async fn deleted_value_does_not_return_after_a_refusal_that_passes() {
     let server = Server::start().unwrap();
-    let mut admin = redis::Client::open(server.url()).unwrap().get_multiplexed_async_connection().await.unwrap();
-    let mut run = async |command: &str| {
-        let mut words = command.split(' ');
-        redis::cmd(words.next().unwrap()).arg(words.collect::<Vec<_>>()).exec_async(&mut admin).await.unwrap();
-    };
     let cache = caches(&server).await.cache("pages").open().unwrap().with_tags(["x"]).unwrap();
-    for (begin, end) in [
-        ("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"),
-        ("ACL SETUSER default -@write", "ACL SETUSER default +@all"),
-    ] {
-        for how in ["key", "tag", "clear"] {
-            cache.set("a", &1, None).await.unwrap();
-            run(begin).await;
-            let error = match how {
-                "key" => cache.delete("a").await.unwrap_err(),
-                "tag" => cache.invalidate_tag("x").await.unwrap_err(),
-                _ => cache.clear().await.unwrap_err(),
-            };
-            assert!(error.may_have_happened(), "{begin}, {how}: {error}");
-            assert_eq!(get(&cache, 2, &AtomicUsize::new(0)).await, 2, "{begin}, {how}");
-            run(end).await;
-            let begun = Instant::now();
-            while let found @ (Err(_) | Ok(Some(_))) = cache.get::<u32>("a").await {
-                assert!(found.is_err() && begun.elapsed() < PATIENCE, "{begin}, {how}: {found:?}");
+    for how in WAYS {
+        cache.set("a", &1, None).await.unwrap();
+        run(&server, "CONFIG SET min-replicas-to-write 1");
+        let error = failed_deletion(&cache, how).await;
+        assert!(error.may_have_happened(), "{how}: {error}");
+        assert_eq!(get(&cache, 2, &AtomicUsize::new(0)).await, 2, "{how}");
+        run(&server, "CONFIG SET min-replicas-to-write 0");
+        assert_eq!(once_available(&cache, "a").await, None, "{how}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deletion_that_is_forbidden_blocks_nothing_and_never_runs() {
+    let server = Server::start().unwrap();
+    let caches = caches(&server).await;
+    let cache = caches.cache("pages").open().unwrap().with_tags(["x"]).unwrap();
+    cache.set("a", &1, None).await.unwrap();
+    for (how, right) in WAYS.map(|how| (how, "@write")).into_iter().chain([("clear", "scan")]) {
+        for is_repetition in [false, true] {
+            if is_repetition {
+                run(&server, "CONFIG SET min-replicas-to-write 1");
+                assert!(failed_deletion(&cache, how).await.may_have_happened(), "{how}");
             }
+            run(&server, &format!("ACL SETUSER default -{right}"));
+            if is_repetition {
+                // An attempt may be past its scan, and has to end before the server takes writes again.
+                caches.wait_idle().await;
+                run(&server, "CONFIG SET min-replicas-to-write 0");
+            } else {
+                let error = failed_deletion(&cache, how).await;
+                assert!(!error.may_have_happened() && !error.is_transient(), "{how}: {error}");
+            }
+            assert_eq!(once_available(&cache, "a").await, Some(1), "{how} {right}");
+            run(&server, "ACL SETUSER default +@all");
+            caches.wait_idle().await;
+            assert_eq!(cache.get::<u32>("a").await, Ok(Some(1)), "{how} {right}");
         }
     }
-    // A scan that is never allowed must not block the cache.
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_clear_holds_back_only_the_keys_of_a_dead_node() {
+    let mut cluster = Cluster::start_without_replicas().unwrap();
+    let store = async || StoreBuilder::new(cluster.url()).response_timeout(2 * ANSWER).open().await.unwrap();
+    let (caches, other) = (Caches::new(store().await), Caches::new(store().await));
+    let [here, there] = [&caches, &other].map(|caches| caches.cache("pages").open().unwrap());
+    let port_of = |key: &str| cluster.primary_of(&format!("cache:pages:{key}")).unwrap().port();
+    let dead = port_of("lost");
+    let keys: Vec<_> = (0..30).map(|number| number.to_string()).filter(|key| port_of(key) != dead).collect();
+    let [ours, theirs, untouched, ..] = keys.as_slice() else { panic!("{keys:?}") };
+    here.set_many(["lost", ours, theirs, untouched].map(|key| (key, 1)), None).await.unwrap();
+    for node in cluster.nodes() {
+        run(node, "CONFIG SET cluster-require-full-coverage no");
+        run(node, "SAVE");
+    }
+    cluster.nodes_mut().iter_mut().filter(|node| node.port() == dead).for_each(Server::kill);
+
+    assert!(here.clear().await.unwrap_err().may_have_happened());
+    there.set(theirs, &2, None).await.unwrap();
+    assert_eq!(here.increment(ours, 5, None).await, Ok(5));
+    assert!(here.get::<u32>("lost").await.is_err());
+    assert_eq!(here.get_many::<u32, _>([ours, theirs, untouched]).await, Ok(vec![Some(5), Some(2), None]));
+    // A second deletion sweeps the healthy nodes again.
+    assert!(here.clear().await.unwrap_err().may_have_happened());
+    assert_eq!(here.increment(ours, 7, None).await, Ok(7));
+    there.set(theirs, &3, None).await.unwrap();
+
+    cluster.revive().unwrap();
+    assert_eq!(once_available(&here, "lost").await, None);
+    caches.wait_idle().await;
+    assert_eq!((once_available(&here, ours).await, once_available(&here, theirs).await), (Some(7), Some(3)));
+}
+
+#[tokio::test]
+async fn lookup_of_a_counter_logs_no_outage_and_advises_no_deletion() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    // With one subscriber, an event that another test reaches first stays switched off.
+    let _second = tracing::Dispatch::new(tracing_subscriber::fmt().with_env_filter("off").finish());
+    let _log = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish());
+    let cache = Caches::new(StoreBuilder::new("memory:").open().await.unwrap()).cache("sales").open().unwrap();
+    cache.increment("n", 1_000, None).await.unwrap();
+    assert_eq!(cache.get_or_insert_with("n", || async { 1_u8 }).await, Ok(1));
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    assert!(log.contains("the counter stays") && !log.contains("cannot be used") && !log.contains("delete"), "{log}");
+}
+
+const WAYS: [&str; 3] = ["key", "tag", "clear"];
+
+/// The error of a deletion of the entry `a`, which has the tag `x`.
+async fn failed_deletion(cache: &Cache, how: &str) -> bellwether::error::Error {
+    match how {
+        "key" => cache.delete("a").await.unwrap_err(),
+        "tag" => cache.invalidate_tag("x").await.unwrap_err(),
+        _ => cache.clear().await.unwrap_err(),
+    }
+}
+
+async fn once_available(cache: &Cache, key: &str) -> Option<u32> {
+    let begun = Instant::now();
+    loop {
+        match cache.get(key).await {
+            Ok(found) => return found,
+            Err(error) => assert!(error.is_transient() && begun.elapsed() < PATIENCE, "{error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+fn run(server: &Server, command: &str) {
+    server.command::<()>(&command.split(' ').collect::<Vec<_>>()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wait_idle_right_after_an_outage_performs_a_failed_deletion() {
+    let mut server = Server::start().unwrap();
+    let caches = Caches::new(StoreBuilder::new(server.url()).open().await.unwrap());
+    let cache = caches.cache("pages").open().unwrap();
     cache.set("a", &1, None).await.unwrap();
-    run("ACL SETUSER default -scan").await;
-    assert!(!cache.clear().await.unwrap_err().may_have_happened());
-    assert_eq!(cache.get::<u32>("a").await.unwrap(), Some(1));
+    server.command::<()>(&["SAVE"]).unwrap();
+    server.kill();
+    assert!(cache.delete("a").await.unwrap_err().may_have_happened());
+    // It gives up, and by then the probes of the server have their longest pause.
+    caches.wait_idle().await;
+    server.restart().unwrap();
+    caches.wait_idle().await;
+    assert!(!server.command::<bool>(&["EXISTS", "cache:pages:a"]).unwrap());
 }

@@ -1,4 +1,4 @@
-//! Quorum locks on real servers: what they require, what they wait for, and which failures they survive.
+//! Locks that replicas confirm, on real servers: what they require, what they wait for, and which failures they survive.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -19,6 +19,7 @@ mod failovers;
 mod healthy_servers;
 mod leases;
 mod members;
+mod ordinary;
 mod paused_replicas;
 mod requirements;
 mod routes;

@@ -1,13 +1,15 @@
 //! Replicas confirm only requests that went through the current connection to their primary.
 
 use bellwether::names::{LockKeys, Prefix};
-use bellwether::store::{AcquireRequest, Attempt, QueueMode, ReplicaAcks, Route, Store, Token};
+use bellwether::store::{AcquireRequest, Attempt, Demand, QueueMode, ReplicaAcks, Route, Store, Token};
 
 use super::*;
 
+const MAJORITY: Demand = Demand { quorum: Quorum::Majority, is_strict: true };
+
 /// Asks the replicas about the token of a request, until they have the lock or the route is outdated.
 async fn survey(store: &dyn Store, lock: &LockKeys, token: &Token, route: Route) -> ReplicaAcks {
-    let mut survey = store.replicas().unwrap().start_poll(lock, token, None, route);
+    let mut survey = store.replicas().unwrap().start_poll(lock, token, None, route, MAJORITY);
     let begun = Instant::now();
     while begun.elapsed() < PATIENCE {
         survey.ask(false);
@@ -26,7 +28,7 @@ async fn request_through_an_earlier_connection_is_not_confirmed() {
     let (lock, token) = (LockKeys::new(&Prefix::default(), "lock").unwrap(), Token::random().unwrap());
     let request =
         AcquireRequest { token: token.clone(), lease: None, kept: bellwether::clock::Millis::new("kept", SECOND).unwrap() };
-    let route = || store.replicas().unwrap().route(&lock);
+    let route = || store.replicas().unwrap().route(&lock, MAJORITY);
     let before = route();
     let attempt = store.attempt(&lock, &request, QueueMode::NONE).await.unwrap();
     assert!(matches!(attempt, Attempt::Acquired { .. }));

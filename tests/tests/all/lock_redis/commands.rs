@@ -70,7 +70,7 @@ async fn acquire_is_one_command_and_so_is_a_release() {
         counting.restart().unwrap();
         let guard = take(&lock).await;
         tokio::time::sleep(SETTLE).await;
-        assert_bounds(what, &counting.so_far().unwrap(), 1, 5);
+        assert_bounds(what, &counting.so_far().unwrap(), 1, 6);
 
         counting.restart().unwrap();
         guard.release().await.unwrap();
@@ -89,7 +89,7 @@ async fn fair_acquire_is_one_command_and_so_is_a_release() {
         counting.restart().unwrap();
         let guard = take(&lock).await;
         tokio::time::sleep(SETTLE).await;
-        assert_bounds("a fair acquire", &counting.so_far().unwrap(), 1, 6);
+        assert_bounds("a fair acquire", &counting.so_far().unwrap(), 1, 7);
 
         counting.restart().unwrap();
         guard.release().await.unwrap();
@@ -127,7 +127,7 @@ async fn attempt_at_a_held_lock_is_one_command() {
     let mut counting = Counting::on(&server).unwrap();
     assert!(open(&there, LOCK, NO_RETRY).try_acquire().await.unwrap().is_none());
     tokio::time::sleep(SETTLE).await;
-    assert_bounds("an attempt", &counting.so_far().unwrap(), 1, 7);
+    assert_bounds("an attempt", &counting.so_far().unwrap(), 1, 8);
 }
 
 /// The waiter sends an attempt, a subscription, an attempt that joins the wait queue, and a confirmation of the grant. The
@@ -142,7 +142,7 @@ async fn contended_wait_is_four_commands() {
     tokio::time::sleep(SETTLE).await;
     let counted = counting.so_far().unwrap();
     let ended = counted.of("unsubscribe");
-    assert_bounds("a wait and a release", &counted, 4 + 1 + ended, 36 + ended);
+    assert_bounds("a wait and a release", &counted, 4 + 1 + ended, 38 + ended);
     drop(guard);
 }
 

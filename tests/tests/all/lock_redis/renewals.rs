@@ -21,7 +21,7 @@ async fn block_while_holding(url: &str, quorum: bool) {
     }
     for name in ["a", "b", "c"] {
         guards.push(locks.lock(name).lease(LEASE).acquire().await.unwrap());
-        guards.push(locks.permit(name, 2).lease(LEASE).acquire().await.unwrap());
+        guards.push(locks.permit(&format!("pool {name}"), 2).lease(LEASE).acquire().await.unwrap());
     }
     let caches = Caches::new(store).with_prefix(prefix);
     let cache = caches.cache("c").herd(Herd { herd_timeout: 60 * SECOND, extend_timeout: LEASE }).open().unwrap();

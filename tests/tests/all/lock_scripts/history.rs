@@ -54,6 +54,8 @@ pub(crate) enum Step {
     LeaseEnds,
     /// Another program takes the lock if it is free.
     OtherProgram,
+    /// One of the two other types of locks takes the name, or both release it.
+    Rival(Option<usize>),
     /// The key of the fence gets this value, or is deleted.
     Fence(Option<&'static str>),
     /// The server's clock moves by this many seconds, which may be negative.
@@ -82,6 +84,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => user().prop_map(|user| Step::Break { user }),
         1 => Just(Step::LeaseEnds),
         1 => Just(Step::OtherProgram),
+        2 => prop::option::weighted(0.25, 0..2_usize).prop_map(Step::Rival),
         1 => prop::sample::select(&FENCES[..]).prop_map(Step::Fence),
         2 => (-20_i64..300).prop_map(Step::ClockMoves),
     ]

@@ -54,7 +54,7 @@ impl ScriptedLock {
     /// A lock without any data in the store.
     pub(crate) fn new(connection: &mut Connection, path: ScriptPath) -> Self {
         let lock = Self { path, tokens: [0; USERS], now: BEGINNING };
-        redis::cmd("DEL").arg(&lock.keys()).exec(connection).unwrap();
+        redis::cmd("DEL").arg(&lock.keys()).arg(&lock.rivals()).exec(connection).unwrap();
         lock
     }
 
@@ -76,16 +76,17 @@ impl ScriptedLock {
                 if waits {
                     arguments.extend([&*place, if joins { "join" } else { "" }, if fair { "fair" } else { "" }, publish(user)]);
                 }
-                let batched =
-                    (!waits && !lease.is_empty()).then(|| self.run_in_batch(connection, ACQUIRE, ACQUIRE_BATCH, 2, &arguments));
-                let alone = || self.run(connection, &self.source(ACQUIRE, "acquire"), if waits { 5 } else { 2 }, &arguments);
+                let keys = [&self.keys()[..if waits { 5 } else { 2 }], &self.rivals()].concat();
+                let batched = (!waits && !lease.is_empty())
+                    .then(|| self.run_in_batch(connection, ACQUIRE, ACQUIRE_BATCH, &keys, &arguments));
+                let alone = || self.shown(self.command(&self.source(ACQUIRE, "acquire"), &keys, &arguments).query(connection));
                 batched.flatten().unwrap_or_else(alone)
             }
             Step::HolderReleases => {
                 let Some(user) = self.holder(connection) else { return plain(connection, &["DEL", &lock]) };
                 let token = self.token(user);
-                let batched =
-                    (publish(user) == "PUBLISH").then(|| self.run_in_batch(connection, RELEASE, RELEASE_BATCH, 5, &[&token]));
+                let batched = (publish(user) == "PUBLISH")
+                    .then(|| self.run_in_batch(connection, RELEASE, RELEASE_BATCH, &self.keys(), &[&token]));
                 let alone = || self.run(connection, &self.source(RELEASE, "release"), 5, &[&token, publish(user)]);
                 batched.flatten().unwrap_or_else(alone)
             }
@@ -118,6 +119,8 @@ impl ScriptedLock {
             }
             Step::LeaseEnds => plain(connection, &["DEL", &lock]),
             Step::OtherProgram => plain(connection, &["SET", &lock, "another program's", "NX", "PX", "80000"]),
+            Step::Rival(Some(which)) => plain(connection, &["ZADD", &self.rivals()[which], "1", "holder"]),
+            Step::Rival(None) => plain(connection, &["DEL", &self.rivals()[0], &self.rivals()[1]]),
             Step::Fence(None) => plain(connection, &["DEL", &fence]),
             Step::Fence(Some(kept)) => plain(connection, &["SET", &fence, kept, "PX", "300000"]),
             Step::ClockMoves(seconds) => {
@@ -139,6 +142,10 @@ impl ScriptedLock {
     /// The keys of the lock, its fence, its queue and its living clients, and the prefix of its channels.
     fn keys(&self) -> [String; 5] {
         ["lock", "fence", "queue", "alive", "channel:"].map(|key| self.name(key))
+    }
+
+    fn rivals(&self) -> [String; 2] {
+        ["rw", "permits"].map(|key| self.name(key))
     }
 
     fn clock(&self) -> String {
@@ -188,7 +195,7 @@ impl ScriptedLock {
         connection: &mut Connection,
         alone: [&str; 2],
         batch: &str,
-        keys: usize,
+        keys: &[String],
         arguments: &[&str],
     ) -> Option<String> {
         if self.path != ScriptPath::InBatch {
@@ -197,7 +204,7 @@ impl ScriptedLock {
         let counted = batch.replace("reply = fence", "redis.call('INCR', 'fast-acquire-batch') reply = fence");
         let counted = counted.replace("replies[at] = 1", "redis.call('INCR', 'fast-release-batch') replies[at] = 1");
         let source = format!("local function alone(KEYS, ARGV)\n{}end\n{counted}", alone.concat());
-        let keys: Vec<_> = self.keys()[..keys].iter().flat_map(|key| [format!("skipped:{key}"), key.clone()]).collect();
+        let keys: Vec<_> = keys.iter().flat_map(|key| [format!("skipped:{key}"), key.clone()]).collect();
         let arguments = [&[""], &arguments[1..], arguments].concat();
         let replies: Vec<Value> = self.command(&source, &keys, &arguments).query(connection).ok()?;
         assert_eq!(replies[0], Value::Nil);

@@ -83,7 +83,7 @@ async fn shared_lock_is_kept_and_released_wherever_its_keys_are() {
     let mut held = Vec::new();
     for (mode, holders) in [(LockMode::Reader, 2), (LockMode::Writer, 1), (LockMode::Permit { of: 2.try_into().unwrap() }, 2)] {
         for subset in 0..8 {
-            let lock = LockKeys::with_mode(&prefix(), &format!("{holders}-{subset}"), mode).unwrap();
+            let lock = LockKeys::with_mode(&prefix(), &format!("{}-{holders}-{subset}", mode.form().as_str()), mode).unwrap();
             let holders: Vec<_> = (0..holders).map(|_| token()).collect();
             for holder in &holders {
                 take(&store, &lock, holder).await;
@@ -164,4 +164,29 @@ async fn release_succeeds_on_a_node_that_cannot_create_the_key_again() {
     let attempt = store.attempt(&lock, &next, QueueMode { joins: true, fair: false, brief: true }).await.unwrap();
     assert!(matches!(attempt, Attempt::Acquired { fence } if fence > first), "{attempt:?}");
     moving.finish().unwrap();
+}
+
+#[tokio::test]
+async fn plain_lock_is_not_granted_beside_another_type_wherever_that_is() {
+    let cluster = cluster();
+    let store = open(&cluster).await;
+    let modes = [LockMode::Reader, LockMode::Permit { of: 2.try_into().unwrap() }];
+    let mut held = Vec::new();
+    for number in 0..4 {
+        let (rival, holder) = (LockKeys::with_mode(&prefix(), &number.to_string(), modes[number / 2]).unwrap(), token());
+        take(&store, &rival, &holder).await;
+        held.push((rival, holder));
+    }
+    let moving = cluster.begin_move(TAG).unwrap();
+    for (number, (rival, holder)) in held.iter().enumerate() {
+        move_subset(&moving, &[rival.key()], number % 2);
+        let lock = keys(rival.name());
+        assert!(matches!(store.acquire(&lock, &token(), None).await.unwrap(), Attempt::Busy { .. }));
+        let both = store.attempt_all(&[keys("free"), lock.clone()], &acquire_request(&token(), None), false).await.unwrap();
+        assert!(matches!(both, AttemptAll::Busy { first: 1, .. }) && store.is_locked(&lock).await.unwrap());
+        assert_eq!(time_to_live(&moving, lock.key()), -2, "no reservation should stay");
+        release(&store, rival, holder).await;
+        take(&store, &lock, &token()).await;
+        assert!(store.is_locked(rival).await.unwrap());
+    }
 }

@@ -16,7 +16,7 @@ use bellwether::store::{
     Attempt, Entry, LeaseStatus, Notification, Release, ReleaseOutcome, Renewal, Store, StoreBuilder, Token,
 };
 use bellwether_tests::wait::PATIENCE;
-use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions, until};
+use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

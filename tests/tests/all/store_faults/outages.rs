@@ -50,9 +50,6 @@ async fn server_that_dies_repeatedly_blocks_no_call() {
 async fn restart_of_an_idle_server_fails_no_call() {
     let mut server = Server::start().unwrap();
     let store = open(&server.url()).await;
-    // The server is not idle yet: after its first acquire, a store asks for the eviction policy in the background.
-    store.acquire(&lock("first"), &token(), None).await.unwrap();
-    until("that question", || Ok(server.command::<String>(&["CLIENT", "LIST"])?.contains("cmd=info").then_some(()))).unwrap();
     store.get("key").await.unwrap();
     for _ in 0..3 {
         server.restart().unwrap();

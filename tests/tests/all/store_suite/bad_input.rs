@@ -70,8 +70,8 @@ pub(crate) async fn second_release_reports_that_the_lock_is_not_held(store: Shar
     assert!(is_lost(&guard.release().await));
     assert!(next.held().await.unwrap(), "the next holder should keep the lock");
 
-    let reader = locks.read_lock(name).try_acquire().await.unwrap().unwrap();
-    let permit = locks.permit(name, 1).try_acquire().await.unwrap().unwrap();
+    let reader = locks.read_lock(&format!("{name}-book")).try_acquire().await.unwrap().unwrap();
+    let permit = locks.permit(&format!("{name}-pool"), 1).try_acquire().await.unwrap().unwrap();
     for guard in [reader, permit] {
         guard.release().await.unwrap();
         assert!(is_lost(&guard.release().await));
@@ -88,8 +88,8 @@ pub(crate) async fn lost_lock_cannot_be_extended(store: Shared, name: &str) {
     // The guard reports the end of its lease slightly earlier than the store, which counts from when it received the request.
     let next = locks.lock(name).acquire_within(Duration::from_secs(10)).await;
     let next = next.unwrap().unwrap();
-    let reader = brief(locks.read_lock(name)).try_acquire().await.unwrap().unwrap();
-    let permit = brief(locks.permit(name, 1)).try_acquire().await.unwrap().unwrap();
+    let reader = brief(locks.read_lock(&format!("{name}-book"))).try_acquire().await.unwrap().unwrap();
+    let permit = brief(locks.permit(&format!("{name}-pool"), 1)).try_acquire().await.unwrap().unwrap();
     for guard in [lost, reader, permit] {
         assert_eq!(guard.lost().await, LossReason::Expired);
         assert!(is_lost(&guard.extend(Duration::from_secs(1)).await) && is_lost(&guard.renew().await));

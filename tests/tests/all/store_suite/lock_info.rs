@@ -112,9 +112,9 @@ pub(crate) async fn held_locks_are_listed_by_prefix(store: Shared, name: &str) {
         fence(store.acquire(&within(odd), &labelled("odd"), None).await.unwrap());
         expected.insert((odd.to_owned(), LockType::Plain, "odd".to_owned()));
         for form in [LockType::ReadWrite, LockType::Semaphore] {
-            let held = LockKeys::for_type(&prefix, odd, form).unwrap();
+            let held = LockKeys::for_type(&prefix, &format!("{odd}{form}"), form).unwrap();
             fence(store.acquire(&held, &labelled(form.as_str()), Some(ms(LONG))).await.unwrap());
-            expected.insert((odd.to_owned(), form, form.as_str().to_owned()));
+            expected.insert((held.name().to_owned(), form, form.as_str().to_owned()));
             let released = LockKeys::for_type(&prefix, &format!("{odd}released"), form).unwrap();
             let token = token();
             fence(store.acquire(&released, &token, None).await.unwrap());
@@ -123,7 +123,7 @@ pub(crate) async fn held_locks_are_listed_by_prefix(store: Shared, name: &str) {
     }
     for other in [lock(name), lock(&format!("x{name}:1")), lock(&format!("{name}*1"))] {
         fence(store.acquire(&other, &token(), None).await.unwrap());
-        let other = LockKeys::for_type(&Prefix::default(), other.name(), LockType::Semaphore).unwrap();
+        let other = LockKeys::for_type(&Prefix::default(), &format!("{}-pool", other.name()), LockType::Semaphore).unwrap();
         fence(store.acquire(&other, &token(), None).await.unwrap());
     }
     store.set(&[entry(within("entry").fence(), "1")], None).await.unwrap();
@@ -209,7 +209,7 @@ pub(crate) async fn break_affects_only_the_holder_that_was_seen(store: Shared, n
 }
 
 pub(crate) async fn lock_info_lists_all_holders_of_a_shared_lock(store: Shared, name: &str) {
-    let ((reader, writer), three) = (rw(name), permit(name, 3));
+    let ((reader, writer), three) = (rw(name), permit(&format!("{name}-pool"), 3));
     let [one, two] = [labelled("web-1"), labelled("web-2")];
     let first = takes(&store, &reader, &one, LONG).await.unwrap();
     let second = fence(store.acquire(&reader, &two, None).await.unwrap());

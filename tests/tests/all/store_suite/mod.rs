@@ -34,6 +34,7 @@ mod claims;
 mod entries;
 mod foreign_data;
 mod lock_info;
+mod lock_types;
 mod locks;
 mod model;
 mod multi_locks;
@@ -116,8 +117,12 @@ every_store! {
     shared_locks::release_of_a_shared_lock_grants_it_to_all_who_fit
     shared_locks::withdrawn_writer_unblocks_the_waiters_behind_it
     shared_locks::ended_shared_lease_grants_the_lock_to_the_first_waiter
-    shared_locks::locks_of_different_types_with_one_name_are_separate
     shared_locks::readers_and_writers_take_turns
+    lock_types::name_is_held_by_one_type_at_a_time
+    lock_types::queue_grants_nothing_while_another_type_holds_the_name
+    lock_types::multi_lock_needs_names_that_no_other_type_holds
+    lock_types::concurrent_attempts_get_only_names_that_no_other_type_holds
+    lock_types::types_of_one_name_take_turns
     multi_locks::multi_lock_acquires_all_or_none
     multi_locks::multi_lock_without_a_lease_lasts
     multi_locks::multi_lock_overtakes_waiters_unless_fair

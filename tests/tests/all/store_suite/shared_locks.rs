@@ -163,15 +163,6 @@ pub(crate) async fn ended_shared_lease_grants_the_lock_to_the_first_waiter(store
     assert!(granted(&mut watch).await.0 == second.token);
 }
 
-pub(crate) async fn locks_of_different_types_with_one_name_are_separate(store: Shared, name: &str) {
-    let (plain, (reader, writer), one) = (lock(name), rw(name), permit(name, 1));
-    fence(store.acquire(&plain, &token(), Some(ms(LONG))).await.unwrap());
-    assert!(!store.is_locked(&reader).await.unwrap() && !store.is_locked(&one).await.unwrap());
-    assert!(takes(&store, &writer, &token(), LONG).await.is_some());
-    assert!(takes(&store, &one, &token(), LONG).await.is_some());
-    assert_eq!(store.count_holders(&plain, u32::MAX).await.unwrap(), 1);
-}
-
 /// Readers and writers of two processes exclude each other.
 pub(crate) async fn readers_and_writers_take_turns(store: Shared, name: &str) {
     let (locks, others) = (Locks::new(Arc::clone(&store)), Locks::new(store));

@@ -197,7 +197,7 @@ pub(crate) async fn late_attempt_does_not_shorten_a_lease(store: Shared, name: &
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn short_lived_place_does_not_shorten_other_places() {
     let store = opened(&SERVER.url()).await;
-    for lock in [lock("shorter-place"), super::shared_locks::permit("shorter-place", 1)] {
+    for lock in [lock("shorter-place"), super::shared_locks::permit("shorter-place-pool", 1)] {
         fence(store.acquire(&lock, &token(), Some(ms(LONG))).await.unwrap());
         for kept in [LONG, 1] {
             busy(
@@ -219,7 +219,7 @@ async fn short_lived_place_does_not_shorten_other_places() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_processes_are_forgotten_while_others_wait() {
     let store = opened(&SERVER.url()).await;
-    for lock in [lock("gone"), super::shared_locks::permit("gone", 1)] {
+    for lock in [lock("gone"), super::shared_locks::permit("gone-pool", 1)] {
         fence(store.acquire(&lock, &token(), Some(ms(LONG))).await.unwrap());
         busy(store.attempt(&lock, &AcquireRequest { kept: ms(LONG), ..acquire_request(&token(), None) }, FAIR).await.unwrap());
         for _ in 0..5 {

@@ -32,8 +32,8 @@ const MULTI: [&str; 8] = [
 ];
 
 async fn all_lock_types_work(guest: &Guest) {
-    assert_eq!(run(guest, "kinds read-write a").await.lines(), READ_WRITE);
-    assert_eq!(run(guest, "kinds semaphore a").await.lines(), SEMAPHORE);
+    assert_eq!(run(guest, "kinds read-write book").await.lines(), READ_WRITE);
+    assert_eq!(run(guest, "kinds semaphore pool").await.lines(), SEMAPHORE);
     assert_eq!(run(guest, "kinds multi b a b").await.lines(), MULTI);
 }
 
@@ -56,9 +56,9 @@ async fn guest_and_host_exclude_each_other() {
     let guard = runtime.locks().lock("a").try_acquire().await.unwrap().unwrap();
     assert_eq!(run(&guest, "kinds multi a b").await.lines(), ["busy"]);
     assert!(!is_held(&runtime.locks(), "b").await, "a multi-lock should acquire all locks or none");
-    // The semaphore `a` is separate from the lock `a`.
-    assert_eq!(run(&guest, "kinds semaphore a").await.lines(), SEMAPHORE);
     guard.release().await.unwrap();
+    let _permit = runtime.locks().permit("a", 3).try_acquire().await.unwrap().unwrap();
+    assert_eq!(run(&guest, "kinds multi a b").await.lines(), ["busy"], "a permit should exclude the lock of its name");
 }
 
 #[tokio::test]
@@ -69,8 +69,8 @@ async fn guest_that_traps_releases_locks_of_all_types() {
     runtime.wait_idle().await;
     let locks = runtime.locks();
     assert!(!locks.write_lock("a").is_locked().await.unwrap());
-    assert_eq!(locks.available_permits("a", 1).await.unwrap(), 1);
-    assert!(!is_held(&locks, "a").await && !is_held(&locks, "other").await);
+    assert_eq!(locks.available_permits("pool", 1).await.unwrap(), 1);
+    assert!(!is_held(&locks, "one").await && !is_held(&locks, "other").await);
 }
 
 #[tokio::test]

@@ -148,9 +148,14 @@ fn request_has_the_same_outcome_in_all_four_ways() {
                     wrong.push(format!("{guest}, {}, {order}: {outcome}", way.0));
                 }
             }
-            // Only WASI 0.3 tells that a body which has not ended can have no contents.
+            // A guest of WASI 0.2 shows that its body is empty only when it waits. On a busy machine, the head has left by then.
+            let outcome = relay(&serving, way, "GET /echo ends-late=1");
             if guest == "test-http" {
-                assert_eq!(relay(&serving, way, "GET /echo ends-late=1"), "200 GET of 0 bytes without a body");
+                assert_eq!(outcome, "200 GET of 0 bytes without a body");
+            } else {
+                assert!(outcome.starts_with("200 GET of 0 bytes"), "{outcome}");
+                let outcome = relay(&serving, way, "GET /echo ends-late=1 writes-late=1");
+                assert!(outcome.ends_with("; the upload failed"), "{outcome}");
             }
         }
     }

@@ -228,7 +228,7 @@ const VALUES: &[(&str, &str)] = &[
     ("7", "calls reuse cores requests_at_once concurrency instances jitter refresh_ahead max_batch capacity count tenants"),
     ("77777", "lock_names resources table"),
     ("true", "network write near fresh shared lazy plain_http trap_unknown_imports optional_compression fill_in_background"),
-    ("true", "maps wide_arithmetic allow_anonymous plugin shared_prefix"),
+    ("true", "maps wide_arithmetic allow_anonymous allow_lock_eviction plugin shared_prefix"),
     ("false", "cache_status client_refresh compute_without_store replace_unreadable"),
     ("'b'", "cache guest host name format holder prefix user sentinel_user version directory url_env"),
     ("'b'", "password_env password_file sentinel_password_env sentinel_password_file token world world_name"),

@@ -101,7 +101,7 @@ class Lock(Resource):
             if deadline == math.inf:
                 raise RuntimeError(f"the test would wait for ever for {min(self._names)!r}, as the store is unavailable: give `wait`")
             store.advance(int(time))
-        while (holds := self._holds()) and not (self._is_shared and len(holds) < self._permits and all(hold.is_shared for hold in holds)):
+        while (holds := self._holds()) and not (len(holds) < self._permits and all(map(self._shares_with, holds))):
             if store.now >= deadline:
                 return None
             # Nobody else runs meanwhile, so only the end of a lease can free the lock.
@@ -115,15 +115,20 @@ class Lock(Resource):
 
     def available(self) -> int:
         permits = self._permits if self._family == "semaphore" else 1
-        return int(max(permits - len(self._holds()), 0))
+        holds = self._holds()
+        return int(max(permits - len(holds), 0)) if all(hold.family == self._family for hold in holds) else 0
 
     def adopt(self, token: str) -> Guard:
         for hold in self._holds():
-            if hold.token == token:
+            if hold.token == token and hold.family == self._family:
                 hold.token, hold.is_renewed = None, self._options.renew
                 return Guard(hold)
         raise NotHeldError()
 
+    def _shares_with(self, hold: Hold) -> bool:
+        return self._is_shared and hold.is_shared and hold.family == self._family
+
     def _holds(self) -> list[Hold]:
+        """The holds of its names, of all types."""
         store.reach()
-        return [hold for hold in store.holds if hold.family == self._family and hold.names & self._names]
+        return [hold for hold in store.holds if hold.names & self._names]

@@ -40,7 +40,7 @@ impl Bodiless {
 }
 
 /// Wraps wasmtime's functions that make and send a request. These have to be the exact versions that it defines.
-pub(crate) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
+pub(super) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     let new = |mut store: StoreContextMut<'_, Host>, (headers, contents, trailers, options): (_, Option<_>, _, _)| {
         let has_contents = contents.is_some();
         let access = Access::<_, WasiHttp>::new(store.as_context_mut(), Host::http);

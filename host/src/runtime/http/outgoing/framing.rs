@@ -44,7 +44,7 @@ pub(super) async fn framed(request: Request<WasiBody>) -> Request<WasiBody> {
 }
 
 /// Skips writes of no bytes.
-async fn first_part(body: &mut WasiBody) -> Option<Next> {
+pub(super) async fn first_part(body: &mut WasiBody) -> Option<Next> {
     loop {
         match body.frame().await {
             Some(Ok(frame)) if frame.data_ref().is_some_and(Bytes::is_empty) => {}
@@ -58,6 +58,6 @@ fn add(headers: &mut HeaderMap, name: HeaderName, value: &'static str) {
     let _ = headers.try_insert(name, HeaderValue::from_static(value));
 }
 
-fn prepend(first: Next, rest: WasiBody) -> WasiBody {
+pub(super) fn prepend(first: Next, rest: WasiBody) -> WasiBody {
     WasiBody::new(StreamBody::new(stream::iter([first]).chain(BodyStream::new(rest))))
 }

@@ -12,6 +12,7 @@ use http_body_util::BodyExt as _;
 use hyper_util::client::legacy::connect::capture_connection;
 use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
+use wasmtime::component::Linker;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use self::bodiless::Bodiless;
@@ -21,12 +22,14 @@ use self::open_request::{OpenRequest, OpenRequests, Permission};
 use self::read_ahead::ReadAhead;
 use self::reply::ResponseBody;
 use self::streams::Stream;
+use self::unfinished::Unfinished;
 use self::upload::{Delivery, Upload, UploadGuard};
 use crate::account::{Caller, charged};
 use crate::clock::after;
 use crate::runtime::Tenant;
 use crate::runtime::allowed_host::Reach;
 use crate::runtime::call::context::CallContext;
+use crate::runtime::instance::state::Host;
 use crate::runtime::tenant::LivePolicy;
 use crate::spans::RunningStep;
 
@@ -45,9 +48,9 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod unfinished;
 mod upload;
 
-pub(super) use bodiless::add_to_linker;
 pub(crate) use client::{Connections, HttpClient};
 pub(crate) use layer::PlatformLayer;
 pub use layer::{OutgoingBody, OutgoingError, OutgoingHttp};
@@ -65,6 +68,7 @@ pub(crate) struct Outgoing {
     /// `None` before its first request.
     requests: Option<Arc<OpenRequests>>,
     bodiless: Bodiless,
+    unfinished: Unfinished,
 }
 
 /// Sends requests under a guest's policy.
@@ -79,7 +83,7 @@ impl Outgoing {
     pub(crate) fn new(tenant: &Tenant, guest: &str) -> Self {
         let (client, connections) = (Arc::clone(&tenant.runtime.http), Arc::clone(&tenant.state.connections));
         let sender = Sender { client, connections, policy: Arc::clone(&tenant.live_policy) };
-        Self { sender, guest: guest.into(), requests: None, bodiless: Bodiless::default() }
+        Self { sender, guest: guest.into(), requests: None, bodiless: Bodiless::default(), unfinished: Unfinished::default() }
     }
 
     /// Whether a request or its reply is still under way.
@@ -89,7 +93,7 @@ impl Outgoing {
 
     /// Prepares for another call of the same instance.
     pub(crate) fn end_call(&mut self) {
-        self.bodiless = Bodiless::default();
+        (self.bodiless, self.unfinished) = Default::default();
     }
 
     fn open_request(&mut self, target: &Uri) -> Result<(Arc<OpenRequest>, Caller), Error> {
@@ -144,6 +148,11 @@ impl Sender {
         }
         sent
     }
+}
+
+pub(super) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
+    bodiless::add_to_linker(linker)?;
+    unfinished::add_to_linker(linker)
 }
 
 /// The answer to TRACE would show the guest the credentials that were added to its request.
@@ -224,7 +233,11 @@ impl WasiHttpHooks for Outgoing {
         // Only WASI 0.3 passes results between guest and host. For WASI 0.2, wasmtime gives a finished future here, and would log each
         // error that it gets back, without a name and without a limit.
         let has_result = Box::into_pin(result_of_response).now_or_never().is_none();
-        self.bodiless.end_body_of(&mut request);
+        if has_result {
+            self.bodiless.end_body_of(&mut request);
+        } else {
+            self.unfinished.note(&mut request);
+        }
         let span = trace::span(&request, self.sender.connections.account.label());
         if let Some(trace_headers) = &self.sender.client.trace_headers {
             trace_headers.add(&span, request.headers_mut());

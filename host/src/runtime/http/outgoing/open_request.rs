@@ -9,6 +9,7 @@ use wasmtime_wasi_http::Error;
 
 use crate::account::{Account, MemoryShare};
 use crate::guest::PolicySource as _;
+use crate::lock::overload::call::record_effect;
 use crate::runtime::GuestPolicy;
 use crate::runtime::allowed_host::Reach;
 use crate::runtime::call::context::CallContext;
@@ -128,6 +129,7 @@ impl OpenRequest {
         if let Some(upstream) = &upstream {
             call.upstreams.insert(Arc::downgrade(upstream));
         }
+        record_effect();
         requests.bytes.fetch_add(bytes, Relaxed);
         let share = Mutex::new(Share { bytes, memory });
         Ok(Arc::new(Self { requests: Arc::clone(requests), share, _upstream: upstream, permission }))

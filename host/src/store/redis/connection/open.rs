@@ -21,6 +21,7 @@ use super::socket::Socket;
 use crate::clock::millis;
 use crate::store::address::Endpoint;
 use crate::store::home::Home;
+use crate::store::redis::locks::eviction::EvictionCheck;
 
 /// How long a connection may be idle, in ms, before it is checked: firewalls and load balancers forget idle connections after some
 /// minutes without notice.
@@ -53,6 +54,7 @@ pub(crate) struct OpenConnection {
     is_pinged: AtomicBool,
     /// Whether the server has refused `CLIENT NO-TOUCH`. Each further attempt would count in its ACL log.
     lacks_no_touch: AtomicBool,
+    eviction: EvictionCheck,
 }
 
 /// The server answers over another connection, but has not over this one.
@@ -138,6 +140,7 @@ impl OpenConnection {
             silence,
             is_pinged,
             lacks_no_touch: AtomicBool::new(false),
+            eviction: EvictionCheck::new(opened),
         })
     }
 
@@ -154,6 +157,11 @@ impl OpenConnection {
     /// Whom it has reached.
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    /// Whether its server may delete locks.
+    pub(crate) fn eviction(&self) -> &EvictionCheck {
+        &self.eviction
     }
 
     /// Whether `CLIENT NO-TOUCH` is worth sending.

@@ -31,6 +31,8 @@ pub(crate) enum RequestError {
     Answer(ServerError),
     /// The reply does not have the expected form.
     Unexpected(String),
+    /// The server may delete locks by this policy. The request may have taken its lock if its token has a stray request.
+    EvictsLocks(String),
 }
 
 impl RequestError {
@@ -111,6 +113,7 @@ impl RequestError {
             Self::Lost(why) => UnavailableReason::Disconnected(why),
             Self::TimedOut(limit) => UnavailableReason::TimedOut(limit),
             Self::Unexpected(why) => UnavailableReason::Failed(why),
+            Self::EvictsLocks(policy) => UnavailableReason::EvictsLocks(policy),
             Self::Answer(answer) => {
                 let why = error_text(&answer);
                 match code(&answer) {
@@ -141,6 +144,7 @@ impl std::fmt::Display for RequestError {
             }
             Self::TimedOut(limit) => write!(f, "no answer within {limit:?}"),
             Self::Answer(error) => f.write_str(&error_text(error)),
+            Self::EvictsLocks(policy) => write!(f, "maxmemory-policy is {policy}"),
         }
     }
 }

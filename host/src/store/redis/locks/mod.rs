@@ -1,6 +1,6 @@
 //! The operations on locks.
 
-use futures_util::future::{BoxFuture, FutureExt, join_all};
+use futures_util::future::{BoxFuture, FutureExt, join_all, try_join};
 use redis::Value;
 
 use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
@@ -29,6 +29,9 @@ use moving_slot::{MovingSlot, is_half_moved};
 impl LockStore for RedisStore {
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, queueing: QueueMode) -> Reply<'a, Attempt> {
         async move {
+            if queueing.joins {
+                self.replicas.while_waiting(lock);
+            }
             let argument = Argument::Queueing(self.waiter(), queueing, request);
             let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
             let operation = lease.map(|lease| Operation::Acquire { lease });
@@ -38,10 +41,13 @@ impl LockStore for RedisStore {
                     Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
                         return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
                     }
-                    reply => reply?,
+                    Err(error) => {
+                        self.undo_if_refused(std::slice::from_ref(lock), request, &error).boxed().await;
+                        return Err(error);
+                    }
+                    Ok(reply) => reply,
                 };
             if let Some(fence) = inspect::digits(&reply) {
-                self.after_acquire();
                 return Ok(Attempt::Acquired { fence });
             }
             match numbers(&reply).as_deref() {
@@ -57,8 +63,8 @@ impl LockStore for RedisStore {
         async move {
             let unanswered = Unanswered(Some(&request.token));
             let outcome = unanswered.until(attempt_all(self, locks, request, fair).await);
-            if let Ok(AttemptAll::Acquired { .. }) = outcome {
-                self.after_acquire();
+            if let Err(error) = &outcome {
+                self.undo_if_refused(locks, request, error).boxed().await;
             }
             outcome.map_err(|error| explain_cross_slot(locks, error))
         }
@@ -172,7 +178,11 @@ impl LockStore for RedisStore {
 
     fn count_holders<'a>(&'a self, lock: &'a LockKeys, limit: u32) -> Reply<'a, u32> {
         let request = if limit == 1 || lock.share().is_alone() { Request::Exists(lock.key()) } else { Request::Count(lock) };
-        async move { Ok(u32::try_from(self.number(request).await?).unwrap_or(limit).min(limit)) }.boxed()
+        async move {
+            let (count, has_rival) = try_join(self.number(request), self.has_rival(lock)).await?;
+            Ok(if has_rival { limit } else { u32::try_from(count).unwrap_or(limit).min(limit) })
+        }
+        .boxed()
     }
 
     fn inspect<'a>(&'a self, locks: LockSelection<'a>) -> Reply<'a, Vec<LockInfo>> {
@@ -218,9 +228,22 @@ impl LockStore for RedisStore {
 }
 
 impl RedisStore {
-    /// Called after a lock was acquired.
-    fn after_acquire(&self) {
-        eviction::warn_once(&self.eviction_checked, self.executor.topology(), self.executor.timeout(), &self.address);
+    /// Releases what an attempt has taken before its server said that it may delete locks. It does not leave that to the
+    /// background, because the process may end with the error.
+    async fn undo_if_refused(&self, locks: &[LockKeys], request: &AcquireRequest, error: &Error) {
+        let is_refused = matches!(error, Error::Unavailable(Unavailable { why: UnavailableReason::EvictsLocks(_), .. }));
+        if is_refused && request.token.has_stray_request() {
+            let release = Release { withdraws: Some(request), ..Release::of(&request.token) };
+            // The caller repeats a release that fails, as for any token with a stray request.
+            join_all(locks.iter().map(|lock| self.release(lock, release))).await;
+        }
+    }
+
+    /// Whether another type of lock holds the name. Each request has one key, so this also works in a slot that is half moved.
+    async fn has_rival(&self, lock: &LockKeys) -> Result<bool, Error> {
+        let [first, second] = lock.rival_keys();
+        let first = if lock.share().is_alone() { Request::Exists(first) } else { Request::Step(first, &["has_token"]) };
+        Ok(try_join(self.number(first), self.number(Request::Exists(second))).await? != (0, 0))
     }
 
     /// Changes a lease by the first script, or by the second if the slot is half moved.

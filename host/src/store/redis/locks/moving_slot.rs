@@ -10,6 +10,8 @@
 //! - A token is noted as released before the lock's key loses it. So a repeated release has the same answer, and a late attempt
 //!   either finds the note or loses its reservation.
 //!
+//! An attempt looks for other types of locks with its name after it has the reservation, which keeps new ones out.
+//!
 //! Nobody joins the queue, and a release hands nothing on: waiters poll.
 
 use std::fmt::Display;
@@ -20,6 +22,7 @@ use super::{lease_status, numbers};
 use crate::clock::Millis;
 use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::names::LockKeys;
+use crate::store::locks::RIVAL_POLL;
 use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::time_left;
 use crate::store::redis::scripts::LockScript;
@@ -242,6 +245,9 @@ impl Taking<'_> {
                 Some([1]) => self.reserved.push(true),
                 Some([2]) => self.reserved.push(false),
                 _ => return Err(self.slot.0.unexpected_reply("a reservation's outcome", &reply)),
+            }
+            if self.reserved.last() == Some(&true) && self.slot.0.has_rival(lock).await? {
+                return Ok(Some(AttemptAll::Busy { first, lease_left: Some(RIVAL_POLL) }));
             }
         }
         let fence = self.raise_fences(locks).await?;

@@ -1,9 +1,9 @@
 -- Runs after acquire_fast.lua, which sets `taken`, and uses clock.lua, fence.lua and queue.lua.
--- Takes the lock if it is free, or if this token has it already: then the reply to the first attempt was lost, or a grant is
+-- Takes the lock if its name is free, or if this token has it already: then the reply to the first attempt was lost, or a grant is
 -- confirmed. If it cannot have the lock, it can take a place in the queue.
--- KEYS: the lock, its fence, its queue, its live clients, the prefix of its channels.
+-- KEYS: the lock, its fence, its queue, its live clients, the prefix of its channels, its two rivals.
 -- ARGV: the token, the lease in ms or '', how long to keep the fence in ms, its place, 'join' to take it, 'fair' not to overtake
--- others, PUBLISH or SPUBLISH. Without 'join' and 'fair', it gets only the first two keys and the first three arguments.
+-- others, PUBLISH or SPUBLISH. Without 'join' and 'fair', it gets only the first two keys, the rivals, and three arguments.
 -- Returns the fence as text, {0, remaining time in ms, or -1 for a lock without lease, last fence}, or {2} for a token that was
 -- given up before. The usual replies are no tables, which cost the server as much as a command.
 local token, lease, place, joins, fair = ARGV[1], ARGV[2], ARGV[4], ARGV[5] == 'join', ARGV[6] == 'fair'
@@ -20,9 +20,10 @@ end
 
 local first = fair and first_place(KEYS[3], KEYS[4], 0)
 local others_first = first and first ~= place
+local has_rival = taken == nil and redis.call('EXISTS', KEYS[#KEYS - 1], KEYS[#KEYS]) > 0
 
 -- The lock is written first: a server that is out of memory refuses only the first write of a script, and then nothing has changed.
-if taken == nil and not others_first then
+if taken == nil and not others_first and not has_rival then
   if lease == '' then
     taken = redis.call('SET', KEYS[1], token, 'NX')
   else
@@ -38,6 +39,9 @@ if not taken then
       if is_first and holder and micros() - fence < SHORT_HOLD then
         call_next(KEYS[5], ARGV[7], place)
       end
+    end
+    if has_rival and not holder then
+      return {0, RIVAL_POLL, fence}
     end
     -- Free, because the holder's lease ended or another program deleted the key. Nothing else would notify the first waiter.
     if others_first and not holder then

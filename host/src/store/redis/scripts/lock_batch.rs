@@ -49,12 +49,18 @@ impl<'a> LockBatch<'a> {
 
     pub(super) fn command(self) -> Cmd {
         let (script, count) = (self.script(), self.0.len());
-        let room = self.0.iter().map(|request| script.keys * request.lock.channel().len() + request.token.as_str().len() + 16);
-        let mut command = Cmd::with_capacity(3 + 6 * count, 64 + room.sum::<usize>());
-        command.arg("EVALSHA").arg(script.digest()).arg(script.keys * count);
+        let each = script.keys + script.rivals;
+        let room = self.0.iter().map(|request| each * request.lock.channel().len() + request.token.as_str().len() + 16);
+        let mut command = Cmd::with_capacity(3 + 7 * count, 64 + room.sum::<usize>());
+        command.arg("EVALSHA").arg(script.digest()).arg(each * count);
         for which in 0..script.keys {
             for request in self.0 {
                 command.arg(keys(&request.lock).get(which));
+            }
+        }
+        for which in 0..script.rivals {
+            for request in self.0 {
+                command.arg(request.lock.rival_keys().get(which));
             }
         }
         for request in self.0 {

@@ -23,6 +23,8 @@ pub(super) struct Script {
     /// How many of a lock's keys it takes, in this order: the lock, its fence, its queue, its live clients, the prefix of its
     /// channels, the fences of its holders. Scripts on an entry or a tag take its key, and that of their condition.
     pub(super) keys: usize,
+    /// How many [keys of rivals](LockKeys::rival_keys) follow those.
+    pub(super) rivals: usize,
 }
 
 impl Script {
@@ -33,7 +35,7 @@ impl Script {
 }
 
 macro_rules! script {
-    ($name:ident, $file:literal $(after $($prelude:literal)*)? $(with $($alone:literal)*)?, $keys:literal) => {
+    ($name:ident, $file:literal $(after $($prelude:literal)*)? $(with $($alone:literal)*)?, $keys:literal $(+ $rivals:literal)?) => {
         #[doc = concat!("See `", $file, "`.")]
         pub(super) static $name: Script = Script {
             source: concat!(
@@ -43,21 +45,22 @@ macro_rules! script {
             ),
             digested: LazyLock::new(|| redis::Script::new($name.source)),
             keys: $keys,
+            rivals: 0 $(+ $rivals)?,
         };
     };
 }
 
-script!(ACQUIRE, "acquire.lua" after "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5);
+script!(ACQUIRE, "acquire.lua" after "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5 + 2);
 script!(ADOPT, "adopt.lua" after "clock.lua" "fence.lua", 2);
 script!(RELEASE, "release.lua" after "release_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5);
-script!(ACQUIRE_BATCH, "acquire_batch.lua" with "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua" "acquire.lua", 2);
+script!(ACQUIRE_BATCH, "acquire_batch.lua" with "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua" "acquire.lua", 2 + 2);
 script!(RELEASE_BATCH, "release_batch.lua" with "release_fast.lua" "clock.lua" "fence.lua" "queue.lua" "release.lua", 5);
 script!(EXTEND, "extend.lua" after "extend_fence_ttl.lua", 2);
 script!(RENEW, "renew.lua" after "extend_fence_ttl.lua", 2);
 script!(HOLDING, "holding.lua", 1);
-script!(ACQUIRE_ALL, "acquire_all.lua" after "clock.lua" "fence.lua" "queue.lua", 4);
-script!(SHARED_ACQUIRE, "shared_acquire.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
-script!(SHARED_RELEASE, "shared_release.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
+script!(ACQUIRE_ALL, "acquire_all.lua" after "clock.lua" "fence.lua" "queue.lua", 4 + 2);
+script!(SHARED_ACQUIRE, "shared_acquire.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6 + 2);
+script!(SHARED_RELEASE, "shared_release.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6 + 2);
 script!(SHARED_EXTEND, "shared_extend.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
 script!(SHARED_RENEW, "shared_renew.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
 script!(SHARED_HOLDING, "shared_holding.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1);
@@ -68,6 +71,9 @@ script!(BREAK, "break.lua" after "clock.lua" "fence.lua" "queue.lua", 5);
 script!(SHARED_BREAK, "shared_break.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
 script!(SERVER_ID, "server_id.lua", 1);
 script!(FIND_WRONG_TYPE, "find_wrong_type.lua", 6);
+
+/// It is short, and is sent as its source.
+pub(super) const MARK: &str = include_str!("mark.lua");
 
 // For a slot that is half moved, where a script can have only one key.
 script!(STEP, "step.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua" "extend_fence_ttl.lua", 1);

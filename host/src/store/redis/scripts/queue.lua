@@ -4,6 +4,11 @@
 -- client, and a grant without confirmation. The share is `-` for an exclusive lock, or as in shared.lua. A sorted set beside the
 -- queue has the time until which each client counts as alive.
 
+-- The rivals of a lock are the keys of the other two types with its name. Nobody gets the lock while a rival is held. A holder that
+-- passes its lock on need not ask, because no rival was granted meanwhile. The release of a rival notifies nobody here, so a waiter
+-- asks again after this many ms. RIVAL_POLL in Rust has the same number.
+local RIVAL_POLL = 50
+
 local function read_place(place)
   return string.match(place, '^(%S+) (%S+) (%S+) (%S+) (%S+)$')
 end

@@ -88,6 +88,15 @@ pub(crate) enum LeaseChange {
     Extend(Millis),
 }
 
+/// How a hold ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Hold {
+    /// With its lease.
+    Leased,
+    /// Only by its release.
+    Unlimited,
+}
+
 /// What a script needs to put this process into a queue.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Waiter<'a> {
@@ -256,6 +265,26 @@ impl<'a> Request<'a> {
         self.lane().is_none() && !matches!(self, Self::Probe)
     }
 
+    /// The hold that it may begin, for its own token or for the waiter that it names.
+    pub(crate) fn new_hold(&self) -> Option<Hold> {
+        let has_lease = match self {
+            Self::Run(.., Argument::Queueing(_, _, request)) => request.lease.is_some(),
+            Self::Run(.., Argument::Next(_, release)) => release.next?.lease.is_some(),
+            Self::AcquireAll { lease, .. } => lease.is_some(),
+            Self::Batch(_) if !self.releases() => true,
+            Self::Step(_, ["reserve", .., lease]) => !lease.is_empty(),
+            _ => return None,
+        };
+        Some(if has_lease { Hold::Leased } else { Hold::Unlimited })
+    }
+
+    /// The same release without the waiter that it names. `None` for other requests.
+    pub(crate) fn without_handoff(&self) -> Option<Self> {
+        let Self::Run(script, lock, token, Argument::Next(waiter, release)) = *self else { return None };
+        let release = Release { withdraws: release.withdraws, ..Release::of(release.token) };
+        Some(Self::Run(script, lock, token, Argument::Next(waiter, release)))
+    }
+
     /// Whether it ends a hold.
     pub(crate) fn releases(&self) -> bool {
         match self {
@@ -390,13 +419,14 @@ fn evaluate(script: &Script, locks: &[LockKeys]) -> Cmd {
     evaluate_on(script, locks, script.keys)
 }
 
-/// A script with the first `count` keys of each lock, and no arguments yet.
+/// A script with the first `count` keys of each lock and the rivals that it takes, and no arguments yet.
 fn evaluate_on(script: &Script, locks: &[LockKeys], count: usize) -> Cmd {
-    let room: usize = locks.iter().map(|lock| 7 * lock.channel().len()).sum();
-    let mut command = Cmd::with_capacity(12 + count * locks.len(), 256 + room);
-    command.arg("EVALSHA").arg(script.digest()).arg(count * locks.len());
+    let room: usize = locks.iter().map(|lock| (7 + script.rivals) * lock.channel().len()).sum();
+    let all = (count + script.rivals) * locks.len();
+    let mut command = Cmd::with_capacity(12 + all, 256 + room);
+    command.arg("EVALSHA").arg(script.digest()).arg(all);
     for lock in locks {
-        for key in keys(lock).into_iter().take(count) {
+        for key in keys(lock).into_iter().take(count).chain(lock.rival_keys().into_iter().take(script.rivals)) {
             command.arg(key);
         }
     }

@@ -74,6 +74,16 @@ local function remove_holder(lock, fences, member)
   return held
 end
 
+-- Whether a key is held as a plain lock. Another program may keep a list or a hash under that name, which is no lock.
+local function has_token(key)
+  return type(redis.pcall('GET', key)) == 'string'
+end
+
+-- Whether the plain lock or the other shared lock of the same name is held.
+local function has_rival(plain, shared)
+  return has_token(plain) or redis.call('EXISTS', shared) == 1
+end
+
 -- Whether the lock has room for this share.
 local function fits(lock, share)
   if share == 'w' then

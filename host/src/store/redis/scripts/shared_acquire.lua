@@ -1,7 +1,7 @@
 -- Uses clock.lua, fence.lua, queue.lua and shared.lua, which run before this.
 -- Takes a share of the lock if there is room and no one waits for it, or if this token has one already. If it cannot have one, it
 -- can take a place in the queue.
--- KEYS and ARGV: all those of acquire.lua, then the fences of the holders, and the share.
+-- KEYS and ARGV: all those of acquire.lua, with the fences of the holders before the rivals, and then the share.
 -- Returns the same as acquire.lua; with {0, …} the time until the first lease ends.
 local token, lease, place, joins, publish, share = ARGV[1], ARGV[2], ARGV[4], ARGV[5] == 'join', ARGV[7], ARGV[8]
 local last, notes = read_fence(KEYS[2])
@@ -16,10 +16,13 @@ if not ends then
   if is_settled(notes, token) then
     return {2}
   end
-  local first = first_place(KEYS[3], KEYS[4], 0)
-  if first and first ~= place or not fits(KEYS[1], share) then
+  local first, is_barred = first_place(KEYS[3], KEYS[4], 0), has_rival(KEYS[7], KEYS[8])
+  if is_barred or first and first ~= place or not fits(KEYS[1], share) then
     if joins then
       join(KEYS[3], KEYS[4], place)
+    end
+    if is_barred then
+      return {0, RIVAL_POLL, fence}
     end
     -- A lease that ended, or a place that was lost, may have made room. Nothing else would notify the waiters.
     local given = hand_out(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, fence)

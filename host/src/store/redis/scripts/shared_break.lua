@@ -1,6 +1,6 @@
 -- Uses clock.lua, fence.lua, queue.lua and shared.lua, which run before this.
 -- Takes the lock away from a given holder, if that still has it, and grants it to as many waiters as there is room for.
--- KEYS: as for shared_acquire.lua.  ARGV: as for break.lua.  Returns the same as that; 1 if a waiter got the lock.
+-- KEYS: the first six of shared_acquire.lua.  ARGV: as for break.lua.  Returns the same as that; 1 if a waiter got the lock.
 local seen, publish = ARGV[1], ARGV[2]
 local last, notes = read_fence(KEYS[2])
 if not last then

@@ -1,6 +1,6 @@
 -- Uses clock.lua, fence.lua, queue.lua, shared.lua and inspect_common.lua, which run before this.
 -- Reads the holders of the lock, without their tokens.
--- KEYS: as for shared_acquire.lua.  ARGV: the maximum number of holders to return.
+-- KEYS: the first six of shared_acquire.lua.  ARGV: the maximum number of holders to return.
 -- Returns {} if the lock is free, else the values of inspect_common.lua, with the holders whose leases end first.
 local now = string.format('(%.0f', millis())
 local count = redis.call('ZCOUNT', KEYS[1], now, '+inf')

@@ -1,6 +1,6 @@
 -- Uses clock.lua, fence.lua, queue.lua and shared.lua, which run before this.
 -- Makes the lease of this token's share of the lock last for at least this long.
--- KEYS: as for shared_acquire.lua, or only the lock if the slot is half moved.
+-- KEYS: the first six of shared_acquire.lua, or only the lock if the slot is half moved.
 -- ARGV: those of renew.lua, then the share.  Returns the same as renew.lua.
 local member = holder(ARGV[#ARGV], ARGV[1])
 local before = ends_of(KEYS[1], member)

@@ -65,6 +65,10 @@ function steps.remove(token, share)
   return removed
 end
 
+function steps.has_token()
+  return has_token(key) and 1 or 0
+end
+
 function steps.time_left()
   return redis.call('PTTL', key)
 end

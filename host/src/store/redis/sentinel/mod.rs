@@ -13,15 +13,15 @@ use futures_util::{FutureExt, StreamExt};
 use redis::Pipeline;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::connection::Path;
 use super::connection::connector::Connector;
 use super::connection::request_error::RequestError;
+use super::connection::{OpenConnection, Path};
 use super::server::{ADDRESS_CHECK, Authority, Server};
 
 pub(super) mod discovery;
 pub(super) mod reply;
 
-use reply::{PrimaryInfo, SentinelReport, is_majority};
+use reply::{Backing, PrimaryInfo, SentinelReport, is_majority};
 
 /// How much longer to wait for the other Sentinels after a majority has answered. One that hangs or is cut off must not delay the
 /// caller, and a majority knows what it knows.
@@ -92,6 +92,12 @@ impl Sentinels {
             Some(fault) if heard.is_empty() => Err(fault),
             _ => Ok(heard),
         }
+    }
+
+    /// What the Sentinels think of the server behind a connection. `None` if none answers that knows of the latest failover.
+    pub(super) async fn backing(&self, live: &OpenConnection) -> Option<Backing> {
+        let reports = self.reports().await.ok()?;
+        reply::backing(&reports, self.latest.load(Ordering::SeqCst), live.identity().run_id.as_deref(), live.endpoint())
     }
 
     /// Whether every Sentinel that answers names the server with this run id as the primary, and none is about to replace it.

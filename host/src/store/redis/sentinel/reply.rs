@@ -54,6 +54,15 @@ pub(crate) struct KnownReplicas {
     pub(crate) aliases: usize,
 }
 
+/// Whether the Sentinels stand behind a server that acts as the primary, at a time when they need not agree yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Backing {
+    /// Whether one of them replaces the server, or names another.
+    pub(crate) is_contested: bool,
+    /// The replicas that they have reached since the last failover, and have not given up.
+    pub(crate) replicas: Vec<Endpoint>,
+}
+
 /// A replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ReplicaInfo {
@@ -61,6 +70,8 @@ struct ReplicaInfo {
     run_id: String,
     /// Whether this Sentinel cannot reach it.
     down: bool,
+    /// Whether this Sentinel has chosen it as the next primary.
+    promoted: bool,
 }
 
 impl PrimaryInfo {
@@ -114,6 +125,7 @@ impl ReplicaInfo {
             endpoint: self::endpoint(&fields).ok_or_else(|| unexpected_reply("a Sentinel's information on a replica", value))?,
             run_id: field("runid")?.clone(),
             down: has_flag(field("flags")?, &["s_down", "o_down"]),
+            promoted: has_flag(field("flags")?, &["promoted"]),
         })
     }
 }
@@ -142,20 +154,41 @@ pub(crate) fn primary_status(reports: &[SentinelReport], run_id: &str, endpoint:
         let settling = latest.is_empty() || primary().any(|primary| !primary.replacing && primary.endpoint == *endpoint);
         return if settling { PrimaryStatus::Unsettled } else { PrimaryStatus::Replaced };
     }
-    let sentinels = latest.iter().map(|report| report.primary.sentinels).max().unwrap_or_default();
     let mut seen = HashSet::new();
     let all = latest.iter().flat_map(|report| &report.replicas);
     let listed: Vec<_> = all.filter(|known| known.run_id != run_id && seen.insert(&known.endpoint)).collect();
-    let down = |endpoint: &Endpoint| {
-        let says = |report: &&&SentinelReport| report.replicas.iter().any(|known| known.down && known.endpoint == *endpoint);
-        latest.iter().filter(says).count() > sentinels / 2
-    };
-    let (given_up, in_service): (Vec<_>, Vec<_>) = listed.into_iter().partition(|known| down(&known.endpoint));
+    let (given_up, in_service): (Vec<_>, Vec<_>) = listed.into_iter().partition(|known| is_given_up(&latest, &known.endpoint));
     // A Sentinel that has not reached a replica yet has no run id of it.
     let mut servers = HashSet::new();
     let aliases = in_service.iter().filter(|known| !known.run_id.is_empty() && !servers.insert(&known.run_id)).count();
     let addresses = |known: Vec<&ReplicaInfo>| known.into_iter().map(|known| known.endpoint.clone()).collect();
     PrimaryStatus::Primary(KnownReplicas { in_service: addresses(in_service), given_up: addresses(given_up), aliases })
+}
+
+/// Judges the server with this run id and address by the reports of the epoch `latest` or a later one. `None` if there are none.
+pub(super) fn backing(reports: &[SentinelReport], latest: u64, run_id: Option<&str>, endpoint: &Endpoint) -> Option<Backing> {
+    let latest = reports.iter().map(|report| report.primary.epoch).max().filter(|epoch| *epoch >= latest)?;
+    let latest: Vec<_> = reports.iter().filter(|report| report.primary.epoch == latest).collect();
+    let is_it = |its_endpoint: &Endpoint, its_id: &str| its_endpoint == endpoint || Some(its_id) == run_id;
+    let backs = |SentinelReport { primary, replicas }: &SentinelReport| {
+        // The Sentinel that replaces a primary names the old one until all replicas follow the new one.
+        let has_promoted_it = replicas.iter().any(|known| known.promoted && is_it(&known.endpoint, &known.run_id));
+        if primary.replacing { has_promoted_it } else { is_it(&primary.endpoint, &primary.run_id) }
+    };
+    let mut servers = HashSet::new();
+    let known = latest.iter().filter(|report| !report.primary.replacing).flat_map(|report| &report.replicas);
+    let in_service = known.filter(|known| {
+        !known.run_id.is_empty() && !is_it(&known.endpoint, &known.run_id) && !is_given_up(&latest, &known.endpoint)
+    });
+    let replicas = in_service.filter(|known| servers.insert(&known.run_id)).map(|known| known.endpoint.clone()).collect();
+    Some(Backing { is_contested: !latest.iter().all(|report| backs(report)), replicas })
+}
+
+/// Whether more than half of all Sentinels report a replica as down.
+fn is_given_up(reports: &[&SentinelReport], replica: &Endpoint) -> bool {
+    let sentinels = reports.iter().map(|report| report.primary.sentinels).max().unwrap_or_default();
+    let says = |report: &&&SentinelReport| report.replicas.iter().any(|known| known.down && known.endpoint == *replica);
+    reports.iter().filter(says).count() > sentinels / 2
 }
 
 /// The fields of a reply, which is a map in RESP3 and a flat list in RESP2.
@@ -206,6 +239,7 @@ mod tests {
             endpoint: endpoint(port.unsigned_abs().try_into().unwrap()),
             run_id: port.abs().to_string(),
             down: *port < 0,
+            promoted: false,
         };
         SentinelReport { primary: names(epoch, primary), replicas: replicas.iter().map(replica).collect() }
     }
@@ -222,6 +256,22 @@ mod tests {
         assert_eq!(of(&[says(1, "1", &[2, -3]), says(1, "1", &[2, -3])]), [2]);
         assert_eq!(of(&[says(1, "1", &[1, 2])]), [2], "a primary is no replica of its own");
         assert_eq!(of(&[says(1, "2", &[3]), says(2, "1", &[2])]), [2], "the latest epoch counts");
+    }
+
+    #[test]
+    fn new_primary_is_backed_as_soon_as_it_is_promoted() {
+        let of = |reports: &[SentinelReport], port: u16| {
+            let backing = backing(reports, 2, Some(&port.to_string()), &endpoint(port))?;
+            Some((backing.is_contested, backing.replicas.iter().map(|replica| replica.port).collect::<Vec<_>>()))
+        };
+        let (mut leader, mut told) = (says(2, "1", &[2, 3]), says(2, "2", &[1, 3]));
+        leader.primary.replacing = true;
+        leader.replicas.iter_mut().for_each(|known| known.promoted = known.endpoint.port == 2);
+        told.replicas.iter_mut().filter(|known| known.endpoint.port == 1).for_each(|dead| dead.run_id.clear());
+        let reports = [leader.clone(), told, says(1, "1", &[2, 3])];
+        assert_eq!(of(&reports, 2), Some((false, vec![3])), "the old primary has never been its replica");
+        assert_eq!(of(&[leader], 1), Some((true, Vec::new())));
+        assert_eq!(of(&[says(1, "1", &[2, 3])], 2), None, "a Sentinel that has missed the failover has no say");
     }
 
     #[test]

@@ -19,6 +19,7 @@ use super::connection::request_error::RequestError;
 use super::connection::{Connection, Examiner, OpenConnection, Opened, Path, PushHandler};
 use super::metrics;
 use super::sentinel::Sentinels;
+use super::topology::survey::Survey;
 use crate::store::sending::in_queue;
 use crate::telemetry::fallback::Fallback;
 
@@ -41,6 +42,9 @@ pub(crate) struct Server {
     /// Whether requests for locks take that connection.
     are_locks_apart: AtomicBool,
     subscriptions: Connection,
+    /// For `WAIT`, which blocks its connection: one for the callers, and one for renewals.
+    waits: [Connection; 2],
+    survey: Survey,
     known: Mutex<Known>,
     /// Whether its condition is another than up. Most requests read only this.
     has_trouble: AtomicBool,
@@ -90,6 +94,8 @@ impl Server {
             locks: Connection::new(Path::Locks, &home),
             are_locks_apart: AtomicBool::new(false),
             subscriptions: Connection::new(Path::Shared, &home),
+            waits: [Path::Shared, Path::Renewals].map(|path| Connection::new(path, &home)),
+            survey: Survey::default(),
             known: Mutex::default(),
             has_trouble: AtomicBool::new(false),
             is_probed: AtomicBool::new(false),
@@ -105,6 +111,11 @@ impl Server {
     /// The Sentinels that name it, if there are any.
     pub(crate) fn sentinels(&self) -> Option<&Arc<Sentinels>> {
         if let Authority::Sentinels(sentinels) = &self.authority { Some(sentinels) } else { None }
+    }
+
+    /// What is known about its replicas.
+    pub(crate) fn survey(&self) -> &Survey {
+        &self.survey
     }
 
     /// The connection for requests, if it is open.
@@ -181,6 +192,16 @@ impl Server {
         }
     }
 
+    /// The connection for `WAIT`, if it is open.
+    pub(crate) fn open_for_wait(&self, path: Path) -> Option<Arc<OpenConnection>> {
+        path.of(&self.waits).open()
+    }
+
+    /// The connection for `WAIT`, opened if needed.
+    pub(crate) async fn connect_for_wait(self: &Arc<Self>, path: Path, deadline: Instant) -> Opened {
+        self.connect_by(path.of(&self.waits), None, deadline).await
+    }
+
     /// The connection for subscriptions, opened if needed. A new one gives its messages to `on_push`.
     pub(crate) async fn connect_subscriptions(self: &Arc<Self>, on_push: PushHandler, deadline: Instant) -> Opened {
         self.connect_by(&self.subscriptions, Some(on_push), deadline).await
@@ -244,6 +265,11 @@ impl Server {
         for live in self.connections() {
             live.close();
         }
+    }
+
+    /// Checks in the background whether its address leads to another server by now. If so, all connections move.
+    pub(crate) fn check_address(self: &Arc<Self>) {
+        Path::Renewals.spawn(probes::check_address(Arc::clone(self)));
     }
 
     fn connections(&self) -> Vec<Arc<OpenConnection>> {

@@ -147,19 +147,22 @@ async fn follow_address(server: Weak<Server>) {
     loop {
         sleep(ADDRESS_CHECK).await;
         let Some(server) = server.upgrade() else { return };
-        if server.connections().is_empty() {
-            continue;
+        if !server.connections().is_empty() {
+            check_address(server).await;
         }
-        let Ok(probe) = probe(&server).await else { continue };
-        let reached = probe.identity();
-        // A server that shows no identity is known only by its address.
-        let has_left = |known: &Identity| {
-            (known.run_id.is_none() || known.run_id != reached.run_id)
-                && known.peer.is_some_and(|peer| !reached.addresses.contains(&peer))
-        };
-        if server.connections().iter().any(|live| has_left(live.identity())) {
-            server.reconnect();
-        }
+    }
+}
+
+pub(super) async fn check_address(server: Arc<Server>) {
+    let Ok(probe) = probe(&server).await else { return };
+    let reached = probe.identity();
+    // A server that shows no identity is known only by its address.
+    let has_left = |known: &Identity| {
+        (known.run_id.is_none() || known.run_id != reached.run_id)
+            && known.peer.is_some_and(|peer| !reached.addresses.contains(&peer))
+    };
+    if server.connections().iter().any(|live| has_left(live.identity())) {
+        server.reconnect();
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use super::view::View;
 use crate::store::redis::topology::slots::SLOTS;
+use crate::store::swept::Swept;
 
 /// The progress of a sweep.
 #[derive(Debug)]
@@ -40,6 +41,15 @@ impl Coverage {
     /// The progress at the beginning.
     pub(super) fn new() -> Self {
         Self { covered: SlotSet::NONE, rest: HashMap::new() }
+    }
+
+    /// The progress after an earlier sweep has covered these slots.
+    pub(super) fn after(swept: &Swept) -> Self {
+        Self { covered: (0..SLOTS).filter(|slot| swept.contains(*slot)).collect(), ..Self::new() }
+    }
+
+    pub(super) fn record_in(&self, swept: &Swept) {
+        self.covered.iter().for_each(|slot| swept.insert(slot));
     }
 
     /// Whether all slots are covered.

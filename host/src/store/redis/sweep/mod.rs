@@ -13,6 +13,7 @@ use super::executor::Executor;
 use super::proxy;
 use super::server::Server;
 use super::topology::slots::slot;
+use crate::store::swept::Tracked;
 
 mod coverage;
 mod view;
@@ -35,10 +36,19 @@ pub(super) trait Visitor: Sync {
 /// The keys belong to `prefix`. Temporary errors are retried for as long as one request may take.
 pub(super) async fn sweep(executor: &Executor, prefix: &str, pattern: &str, visitor: &impl Visitor) -> Result<(), RequestError> {
     proxy::check_scan(executor, prefix).await?;
-    let sweep = Sweep { executor, pattern, visitor, step: Mutex::new(None) };
-    let (begun, mut budget, mut coverage) = (Instant::now(), RetryBudget::new(executor.timeout()), Coverage::new());
+    let tracked = Tracked::current();
+    let repeated = tracked.as_ref().filter(|tracked| tracked.is_repetition);
+    let sweep = Sweep { executor, pattern, visitor, is_repetition: repeated.is_some(), step: Mutex::new(None) };
+    let (patience, mut coverage) = match repeated {
+        Some(repeated) => (Duration::ZERO, Coverage::after(&repeated.swept)),
+        None => (executor.timeout(), Coverage::new()),
+    };
+    let (begun, mut budget) = (Instant::now(), RetryBudget::new(patience));
     loop {
         let (round, fault) = sweep.round(&mut coverage).await?;
+        if let Some(tracked) = &tracked {
+            coverage.record_in(&tracked.swept);
+        }
         if visitor.is_over() || coverage.is_whole() {
             return Ok(());
         }
@@ -63,6 +73,8 @@ struct Sweep<'a, V> {
     executor: &'a Executor,
     pattern: &'a str,
     visitor: &'a V,
+    /// See [`Tracked::is_repetition`].
+    is_repetition: bool,
     /// When a server last returned keys.
     step: Mutex<Option<Instant>>,
 }
@@ -122,6 +134,9 @@ impl<V: Visitor> Sweep<'_, V> {
     }
 
     async fn ask(&self, server: Arc<Server>) -> Result<(ScanTarget, View), RequestError> {
+        if let Some(refusal) = self.is_repetition.then(|| server.refusal(Instant::now(), 1)).flatten() {
+            return Err(refusal);
+        }
         let deadline = self.executor.deadline();
         let live = server.connect(self.executor.topology().path(), deadline).await?;
         let view = View::of(self.executor.topology(), &server, &live, deadline).await?;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use crate::store::redis::connection::connector::{Connector, Purpose};
 use crate::store::redis::connection::identity::{Members, NodeIds};
 use crate::store::redis::connection::request_error::{ANNOUNCE, RequestError, lines};
 use crate::store::redis::server::{ADDRESS_CHECK, Authority, Server};
+use crate::util::lock;
 
 /// The shortest time between two refreshes of the map.
 const REST: Duration = Duration::from_millis(100);
@@ -45,14 +46,30 @@ struct Inner {
     is_lost: AtomicBool,
     /// Changes when a slot may have another owner.
     changes: watch::Sender<()>,
+    /// How many requests were redirected. For each slot, that number after its last redirection, and the node that it led to.
+    redirections: AtomicU64,
+    redirected: Mutex<HashMap<u16, (u64, Weak<Server>)>>,
 }
 
 impl Cluster {
     /// A cluster that these nodes belong to. Nothing else is known of it yet.
     pub(crate) fn new(connector: &Connector, seeds: Vec<Endpoint>, timeout: Duration) -> Self {
-        let (members, map, nodes, replicas, refreshing, is_lost) = Default::default();
+        let (members, map, nodes, replicas, refreshing, is_lost, redirections, redirected) = Default::default();
         let (connector, changes) = (connector.within(Arc::clone(&members)), watch::Sender::new(()));
-        let inner = Arc::new(Inner { connector, timeout, seeds, members, map, nodes, replicas, refreshing, is_lost, changes });
+        let inner = Arc::new(Inner {
+            connector,
+            timeout,
+            seeds,
+            members,
+            map,
+            nodes,
+            replicas,
+            refreshing,
+            is_lost,
+            changes,
+            redirections,
+            redirected,
+        });
         Path::Renewals.spawn(follow_seeds(Arc::downgrade(&inner)));
         Self(inner, Path::Shared)
     }
@@ -98,6 +115,29 @@ impl Cluster {
     /// The replicas of the node that has the slot of a key, as far as known.
     pub(super) fn replica_set(&self, key: &str) -> Option<ReplicaSet> {
         self.map().replica_set(slot(key))
+    }
+
+    /// The replicas of a primary, and when the map was requested.
+    pub(super) fn replicas_of(&self, primary: &Arc<Server>) -> Option<(Arc<[Arc<Server>]>, Instant)> {
+        self.map().replicas_of(primary)
+    }
+
+    /// Records that a request for a slot is redirected to a node, and returns that node.
+    pub(super) fn redirect(&self, slot: u16, node: Arc<Server>) -> Arc<Server> {
+        let mut redirected = lock(&self.0.redirected);
+        redirected.insert(slot, (self.0.redirections.fetch_add(1, Ordering::SeqCst) + 1, Arc::downgrade(&node)));
+        node
+    }
+
+    pub(super) fn redirections(&self) -> u64 {
+        self.0.redirections.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn redirected_since(&self, key: &str, redirections: u64) -> Option<Arc<Server>> {
+        if self.redirections() == redirections {
+            return None;
+        }
+        lock(&self.0.redirected).get(&slot(key)).filter(|(number, _)| *number > redirections)?.1.upgrade()
     }
 
     /// All primaries, after a refresh of the map.

@@ -12,6 +12,7 @@ use super::server::Server;
 use crate::store::address::Endpoint;
 use crate::store::home::Home;
 
+mod acks;
 pub(super) mod cluster;
 pub(super) mod primary;
 pub(super) mod replica_list;
@@ -19,8 +20,10 @@ mod replica_set;
 pub(super) mod replicas;
 mod replication;
 pub(super) mod role;
+mod roster;
 mod shard_members;
 pub(super) mod slots;
+pub(super) mod survey;
 
 use cluster::Cluster;
 use primary::Primary;
@@ -155,6 +158,22 @@ impl Topology {
         }
     }
 
+    /// How many requests a cluster has redirected.
+    pub(super) fn redirections(&self) -> u64 {
+        match self {
+            Self::One(_) => 0,
+            Self::Many(cluster) => cluster.redirections(),
+        }
+    }
+
+    /// The node that a request for the slot of a key was last redirected to, if that was after this many [`Self::redirections`].
+    pub(super) fn redirected_since(&self, key: &str, redirections: u64) -> Option<Arc<Server>> {
+        match self {
+            Self::One(_) => None,
+            Self::Many(cluster) => cluster.redirected_since(key, redirections),
+        }
+    }
+
     /// Refreshes the topology in the background.
     pub(super) fn request_refresh(&self) {
         match self {
@@ -210,10 +229,12 @@ impl Topology {
                     _ => None,
                 };
                 match (fault.code(), fault) {
-                    ("MOVED", _) => {
-                        redirected().map_or(RetryAction::Wait, |(slot, to)| RetryAction::Ask(cluster.moved(slot, &to)))
-                    }
-                    ("ASK", _) => redirected().map_or(RetryAction::Wait, |(_, to)| RetryAction::AskOnce(cluster.importing(&to))),
+                    ("MOVED", _) => redirected().map_or(RetryAction::Wait, |(slot, to)| {
+                        RetryAction::Ask(cluster.redirect(slot, cluster.moved(slot, &to)))
+                    }),
+                    ("ASK", _) => redirected().map_or(RetryAction::Wait, |(slot, to)| {
+                        RetryAction::AskOnce(cluster.redirect(slot, cluster.importing(&to)))
+                    }),
                     ("TRYAGAIN", _) => RetryAction::Wait,
                     ("NOAUTH", _) => RetryAction::Reconnect,
                     ("CLUSTERDOWN" | "LOADING" | "MASTERDOWN" | "READONLY", _) => {

@@ -18,7 +18,7 @@ use crate::store::redis::server::{Authority, Server};
 
 /// How long a replica that has left still counts as one that does not hold a lock, if there are no Sentinels to ask what became of
 /// it. The time begins when it is first missed: a process that was idle cannot know that it left earlier.
-const RECENTLY_LEFT: Duration = Duration::from_mins(1);
+pub(super) const RECENTLY_LEFT: Duration = Duration::from_mins(1);
 
 /// The shortest and the longest pause between two requests for the list of replicas. It doubles as long as there is no answer: each
 /// process that has a lock to confirm asks all Sentinels each time.

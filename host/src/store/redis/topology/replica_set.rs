@@ -15,7 +15,7 @@ use crate::store::redis::server::Server;
 const MOST_AGE: Duration = Duration::from_secs(1);
 
 /// The age at which a list is requested again. It is less than [`MOST_AGE`], so that a busy process never waits for a list.
-const DUE: Duration = Duration::from_millis(800);
+pub(super) const DUE: Duration = Duration::from_millis(800);
 
 /// The replicas of one primary. Cheap to clone.
 #[derive(Debug, Clone)]

@@ -1,6 +1,7 @@
 //! Finds out whether a lock has arrived at the replicas of a server.
 //!
-//! A poll asks the primary and the replicas at the same time. The primary says where its stream of writes stands, and who follows
+//! Ordinary locks share a [survey](super::survey). A lock of kind quorum reads itself on each replica, which also shows how long the
+//! replica keeps it by its own clock. Such a poll asks the primary and the replicas at the same time. The primary says where its stream of writes stands, and who follows
 //! it. A replica says what it has of the lock. Unless the token is new and proves itself, it also says where it stands in which stream.
 //!
 //! Each replica has a connection that stays open; in a cluster, one that allows reads from a replica. A replica that cannot be
@@ -11,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::{BoxFuture, FutureExt, join_all};
 use futures_util::stream::FuturesUnordered;
 use redis::{Pipeline, Value};
 use tokio::runtime::Handle;
@@ -19,8 +20,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Topology;
+use super::acks::{AckPoll, confirmation};
 use super::replica_set::ReplicaSet;
 use super::replication::Replication;
+use super::survey::Surveyor;
 use crate::clock::after;
 use crate::error::{Error, Unavailable};
 use crate::names::LockKeys;
@@ -28,7 +31,7 @@ use crate::store::address::Endpoint;
 use crate::store::redis::connection::request_error::{RequestError, lines};
 use crate::store::redis::connection::{OpenConnection, Opened, Path};
 use crate::store::redis::server::Server;
-use crate::store::{MAX_STATEMENT_AGE, ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
+use crate::store::{Confirmation, Demand, MAX_STATEMENT_AGE, Quorum, ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
 use crate::util::lock;
 
 /// How long to wait before a replica that could not be asked is asked again. A poll that takes longer also doubts its list.
@@ -54,22 +57,22 @@ pub(crate) struct RedisReplicas {
 ///
 /// A new token proves itself, so its poll needs no offset from the primary, and can reuse the answer to an earlier poll.
 #[derive(Debug, Default)]
-struct RecentStatements(Mutex<Vec<(Route, Instant, Replication)>>);
+struct RecentStatements(Mutex<Vec<(u64, Instant, Replication)>>);
 
 impl RecentStatements {
-    fn of(&self, route: Route, now: Instant) -> Option<(Instant, Replication)> {
+    fn of(&self, connection: u64, now: Instant) -> Option<(Instant, Replication)> {
         let recent = lock(&self.0);
         // The other half of the time is for the request that takes the lock.
-        let found = recent.iter().find(|(known, asked, _)| *known == route && now < *asked + MAX_STATEMENT_AGE / 2);
+        let found = recent.iter().find(|(known, asked, _)| *known == connection && now < *asked + MAX_STATEMENT_AGE / 2);
         found.map(|(_, asked, replication)| (*asked, replication.clone()))
     }
 
     /// Only a healthy primary is remembered. An answer that refuses a lock has to be a new one.
-    fn record(&self, route: Route, asked: Instant, said: Option<&Replication>) {
-        let healthy = said.filter(|said| said.is_primary && !said.following.is_empty());
+    fn record(&self, connection: u64, asked: Instant, said: Option<&Replication>) {
+        let healthy = said.filter(|said| said.is_primary && said.following().next().is_some());
         let mut recent = lock(&self.0);
-        recent.retain(|(known, earlier, _)| *known != route && asked < *earlier + MAX_STATEMENT_AGE);
-        recent.extend(healthy.map(|said| (route, asked, said.clone())));
+        recent.retain(|(known, earlier, _)| *known != connection && asked < *earlier + MAX_STATEMENT_AGE);
+        recent.extend(healthy.map(|said| (connection, asked, said.clone())));
     }
 }
 
@@ -78,20 +81,70 @@ impl RedisReplicas {
     pub(crate) fn new(address: String, topology: Topology, timeout: Duration) -> Self {
         Self { address, topology, timeout, recent: RecentStatements::default() }
     }
+
+    /// Keeps a waiter's knowledge of the replicas recent, so that its hand-off needs no question.
+    pub(crate) fn while_waiting(&self, lock: &LockKeys) {
+        let primary = self.topology.owner(lock.key());
+        if primary.survey().state().rounds(self.topology.path()).said.is_some() {
+            self.accompany(&primary, primary.number(self.topology.path()));
+        }
+    }
+
+    /// Asks the primary for its replicas at the same time as a request, if that is due.
+    fn accompany(&self, primary: &Arc<Server>, connection: u64) {
+        let path = self.topology.path();
+        if primary.survey().state().is_due(primary, path, connection, Instant::now()) && primary.open(path).is_some() {
+            self.surveyor(primary).request_round(None, None);
+        }
+    }
+
+    fn surveyor(&self, primary: &Arc<Server>) -> Surveyor {
+        Surveyor { topology: self.topology.clone(), primary: Arc::clone(primary), timeout: self.timeout }
+    }
 }
 
 impl Replicas for RedisReplicas {
-    fn route(&self, lock: &LockKeys) -> Route {
+    fn route(&self, lock: &LockKeys, demand: Demand) -> Route {
         let (primary, path) = (self.topology.owner(lock.key()), self.topology.path());
         if path == Path::Locks {
             primary.keep_locks_apart();
+        }
+        let route = Route { connection: primary.number(path), redirections: self.topology.redirections() };
+        if !demand.is_strict {
+            self.accompany(&primary, route.connection);
+            return route;
         }
         // The list then travels at the same time as the request.
         let is_due = !matches!(self.topology.replica_set(lock.key()), Some(Ok(set)) if !set.is_due(Instant::now()));
         if is_due && primary.open(path).is_some() && Handle::try_current().is_ok() {
             self.topology.request_refresh();
         }
-        Route(primary.number(path))
+        route
+    }
+
+    fn is_alone(&self, lock: &LockKeys, route: Route) -> bool {
+        let (primary, path) = (self.topology.owner(lock.key()), self.topology.path());
+        primary.number(path) == route.connection
+            && self.topology.redirected_since(lock.key(), route.redirections).is_none()
+            && primary.survey().state().is_alone(&primary, path, route.connection, Instant::now())
+    }
+
+    fn awaited(&self, lock: &LockKeys) -> String {
+        self.topology.owner(lock.key()).survey().state().awaited(Instant::now())
+    }
+
+    fn confirmations(&self) -> Reply<'_, Vec<(String, Confirmation)>> {
+        async move {
+            let error = |fault: RequestError| fault.into_error(&self.address, "");
+            let primaries = self.topology.primaries(after(Instant::now(), self.timeout)).await.map_err(error)?;
+            let of = async |primary: &Arc<Server>| {
+                let found = confirmation(&self.surveyor(primary), Demand { quorum: Quorum::One, is_strict: false }).await;
+                let address = primary.open(self.topology.path()).map(|live| live.endpoint().to_string());
+                address.zip(found).ok_or_else(|| error(RequestError::TimedOut(self.timeout)))
+            };
+            join_all(primaries.iter().map(of)).await.into_iter().collect()
+        }
+        .boxed()
     }
 
     fn start_poll<'a>(
@@ -100,7 +153,11 @@ impl Replicas for RedisReplicas {
         token: &'a Token,
         ends: Option<Instant>,
         route: Route,
+        demand: Demand,
     ) -> Box<dyn ReplicaPoll + 'a> {
+        if !demand.is_strict {
+            return Box::new(AckPoll::new(self.surveyor(&self.topology.owner(lock.key())), lock, demand, Some(route)));
+        }
         Box::new(Poll {
             replicas: self,
             lock,
@@ -196,7 +253,7 @@ impl ReplicaPoll for Poll<'_> {
     }
 
     fn ask_ahead(&mut self) {
-        if let Some((asked, replication)) = self.replicas.recent.of(self.route, self.begun) {
+        if let Some((asked, replication)) = self.replicas.recent.of(self.route.connection, self.begun) {
             let said = Some((Ok(Statement { replication, nodes: None }), asked));
             self.primary = PolledPrimary { is_asked: false, reused_until: Some(asked + MAX_STATEMENT_AGE), said };
             return;
@@ -361,7 +418,7 @@ impl Poll<'_> {
     }
 
     fn take_statement(&mut self, mut statement: Result<Statement, RequestError>, asked: Instant) {
-        self.replicas.recent.record(self.route, asked, statement.as_ref().ok().map(|said| &said.replication));
+        self.replicas.recent.record(self.route.connection, asked, statement.as_ref().ok().map(|said| &said.replication));
         if let (Ok(Statement { replication, .. }), Some(first)) = (&mut statement, self.statement())
             && replication.id == first.replication.id
         {
@@ -429,7 +486,8 @@ impl Poll<'_> {
             seen.and_then(PolledReplica::shown).and_then(|shown| shown.replication.as_ref()).is_some_and(|own| own.is(primary))
         };
         let holding = self.holders().count();
-        let replicas = set.source.count(set.replicas.len(), &primary.following, nodes.as_deref(), is_primary).max(holding);
+        let following: Vec<_> = primary.following().cloned().collect();
+        let replicas = set.source.count(set.replicas.len(), &following, nodes.as_deref(), is_primary).max(holding);
         Ok(ReplicaAcks::Counted { replicas, holding, most: set.most.max(replicas), fresh: set.asked >= self.begun })
     }
 }
@@ -454,7 +512,7 @@ impl Drop for Poll<'_> {
 }
 
 fn connection_of(topology: &Topology, lock: &LockKeys, route: Route) -> Option<Arc<OpenConnection>> {
-    topology.owner(lock.key()).open(topology.path()).filter(|live| Route(live.number()) == route)
+    topology.owner(lock.key()).open(topology.path()).filter(|live| live.number() == route.connection)
 }
 
 async fn ask_primary(live: &OpenConnection, with_nodes: bool, deadline: Instant) -> Result<Statement, RequestError> {
@@ -492,21 +550,22 @@ fn final_only(error: Error) -> Result<ReplicaAcks, Error> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
     use super::*;
 
     #[test]
     fn statement_is_reused_only_while_it_is_recent_and_of_a_healthy_primary() {
-        let following = vec![Endpoint { host: "replica".into(), port: 1 }];
-        let healthy = Replication { is_primary: true, id: "stream".into(), offset: 0, following };
+        let report = "role:master\r\nmaster_replid:stream\r\nslave0:ip=replica,port=1,state=online\r\n";
+        let healthy = Replication::read(&Value::BulkString(report.into())).unwrap();
         let (recent, asked) = (RecentStatements::default(), Instant::now());
-        let is_reused = |route, age| recent.of(Route(route), asked + Duration::from_millis(age)).is_some();
+        let is_reused = |route, age| recent.of(route, asked + Duration::from_millis(age)).is_some();
         let (demoted, alone) =
-            (Replication { is_primary: false, ..healthy.clone() }, Replication { following: Vec::new(), ..healthy.clone() });
+            (Replication { is_primary: false, ..healthy.clone() }, Replication { followers: Vec::new(), ..healthy.clone() });
         for later in [None, Some(&demoted), Some(&alone)] {
-            recent.record(Route(1), asked, Some(&healthy));
+            recent.record(1, asked, Some(&healthy));
             assert_eq!([is_reused(1, 9), is_reused(1, 10), is_reused(2, 0)], [true, false, false]);
-            recent.record(Route(1), asked, later);
+            recent.record(1, asked, later);
             assert!(!is_reused(1, 0));
         }
     }

@@ -1,5 +1,7 @@
 //! What a server says about its replication, in reply to `INFO replication`.
 
+use std::time::Duration;
+
 use redis::Value;
 
 use crate::store::address::Endpoint;
@@ -14,10 +16,25 @@ pub(super) struct Replication {
     pub(super) is_primary: bool,
     /// The name of the stream. A primary shares it only with its replicas: one that is promoted takes a new name.
     pub(super) id: String,
+    /// The name that the stream had before the last promotion.
+    pub(super) previous_id: String,
     /// How much of the stream the server has applied.
     pub(super) offset: i64,
-    /// The replicas that follow the server now, by the addresses that they announce.
-    pub(super) following: Vec<Endpoint>,
+    /// For how long a replica has been without its primary. `None` if it has had none since its start.
+    pub(super) unlinked_for: Option<Duration>,
+    pub(super) followers: Vec<Follower>,
+}
+
+/// A client that receives the stream of a primary.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Follower {
+    /// The address that it announces.
+    pub(super) address: Endpoint,
+    /// Whether it has received its full copy.
+    pub(super) is_online: bool,
+    /// The last offset that it has acknowledged.
+    pub(super) acknowledged: i64,
+    pub(super) hangs: bool,
 }
 
 impl Replication {
@@ -27,40 +44,69 @@ impl Replication {
         Self::parse(&lines(reply, WANTED)?).ok_or_else(|| unexpected_reply(WANTED, reply))
     }
 
+    /// Managed services leave out fields. What is missing proves nothing.
     fn parse(text: &str) -> Option<Self> {
-        let (mut role, mut id, mut written, mut applied, mut following) = (None, None, None, None, Vec::new());
+        let (mut role, mut id, mut previous_id, mut written, mut applied) = (None, "", "", None, None);
+        let (mut unlinked_for, mut followers) = (None, Vec::new());
         for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
             match name {
                 "role" => role = Some(value),
-                "master_replid" => id = Some(value),
-                "master_repl_offset" => written = Some(value),
-                "slave_repl_offset" => applied = Some(value),
-                _ if name.starts_with("slave") => following.extend(follower(value)),
+                "master_replid" => id = value,
+                "master_replid2" => previous_id = value,
+                "master_repl_offset" => written = value.parse().ok(),
+                "slave_repl_offset" => applied = value.parse().ok(),
+                "master_link_status" if value == "up" => unlinked_for = Some(Duration::ZERO),
+                "master_link_down_since_seconds" => unlinked_for = value.parse().ok().map(Duration::from_secs),
+                _ if name.starts_with("slave") => followers.extend(Follower::parse(value)),
                 _ => {}
             }
         }
         let is_primary = role? == "master";
-        let offset = if is_primary { written } else { applied }?.parse().ok()?;
-        Some(Self { is_primary, id: id?.to_owned(), offset, following })
+        let offset = if is_primary { written.unwrap_or(i64::MAX) } else { applied.unwrap_or(0) };
+        Some(Self { is_primary, id: id.to_owned(), previous_id: previous_id.to_owned(), offset, unlinked_for, followers })
+    }
+
+    /// The replicas that follow the server now, by the addresses that they announce.
+    pub(super) fn following(&self) -> impl Iterator<Item = &Endpoint> {
+        self.followers.iter().filter(|line| line.is_online && !line.hangs && line.address.port != 0).map(|line| &line.address)
     }
 
     /// Whether this server is a replica of that primary.
     pub(super) fn is_replica_of(&self, primary: &Self) -> bool {
-        !self.is_primary && self.id == primary.id
+        !self.is_primary && self.has_stream_of(primary)
     }
 
     /// Whether this server is that primary.
     pub(super) fn is(&self, primary: &Self) -> bool {
-        self.is_primary && self.id == primary.id
+        self.is_primary && self.has_stream_of(primary)
+    }
+
+    fn has_stream_of(&self, primary: &Self) -> bool {
+        !self.id.is_empty() && self.id == primary.id
     }
 }
 
-/// The address in a primary's line about a replica, if that replica follows. A tool that copies the stream has no port.
-fn follower(line: &str) -> Option<Endpoint> {
-    let field = |name: &str| line.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-    let hangs = field("lag").and_then(|lag| lag.parse::<u64>().ok()).is_some_and(|lag| lag > MOST_LAG);
-    let endpoint = Endpoint { host: field("ip")?.to_owned(), port: field("port")?.parse().ok()? };
-    (field("state")? == "online" && !hangs && endpoint.port != 0).then_some(endpoint)
+impl Follower {
+    fn parse(line: &str) -> Option<Self> {
+        let field = |name: &str| line.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+        Some(Self {
+            address: Endpoint { host: field("ip")?.to_owned(), port: field("port")?.parse().ok()? },
+            is_online: field("state")? == "online",
+            acknowledged: field("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0),
+            hangs: field("lag").and_then(|lag| lag.parse::<u64>().ok()).is_some_and(|lag| lag > MOST_LAG),
+        })
+    }
+
+    /// Whether it only copies the stream, as `redis-cli --rdb` does. Such a tool has no port. A replica that a service hides has no
+    /// host either.
+    pub(super) fn is_tool(&self) -> bool {
+        self.address.port == 0 && self.address.host != "0.0.0.0"
+    }
+
+    /// Whether it is a tool that `WAIT` counts as a replica.
+    pub(super) fn is_counted_tool(&self) -> bool {
+        self.is_tool() && self.acknowledged > 0
+    }
 }
 
 #[cfg(test)]
@@ -76,8 +122,14 @@ mod tests {
     #[test]
     fn replicas_that_load_or_hang_do_not_follow() {
         let primary = Replication::parse(PRIMARY).unwrap();
-        assert_eq!((primary.offset, primary.following), (28, vec![Endpoint { host: "::1".into(), port: 1 }]));
-        assert_eq!(Replication::parse("role:master\r\n"), None);
+        assert_eq!((primary.offset, primary.following().collect()), (28, vec![&Endpoint { host: "::1".into(), port: 1 }]));
+        assert_eq!(Replication::parse("connected_slaves:0\r\n"), None);
+    }
+
+    #[test]
+    fn report_without_a_stream_proves_nothing() {
+        let [primary, replica] = ["role:master\r\n", "role:slave\r\n"].map(|text| Replication::parse(text).unwrap());
+        assert!(!replica.is_replica_of(&primary) && replica.offset < primary.offset);
     }
 
     #[test]

@@ -145,6 +145,11 @@ impl SlotMap {
         Some(ReplicaSet { replicas, source, most: most.into(), asked: self.asked? })
     }
 
+    /// The replicas of a primary, and when the map was requested.
+    pub(super) fn replicas_of(&self, primary: &Arc<Server>) -> Option<(Arc<[Arc<Server>]>, Instant)> {
+        self.primaries.iter().find(|node| Arc::ptr_eq(&node.server, primary))?.replicas.clone().zip(self.asked)
+    }
+
     /// All primaries that have slots. These know the whole map; a node that is importing its first slot may not
     /// know all others yet.
     pub(super) fn slot_owners(&self) -> Vec<Arc<Server>> {

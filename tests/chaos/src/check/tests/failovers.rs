@@ -7,12 +7,15 @@ use crate::check::{Rules, check};
 use crate::servers::Topology;
 
 #[test]
-fn overlapping_holders_are_excused_only_by_a_failover() {
+fn overlapping_holders_are_excused_only_by_the_failover_of_an_operator() {
     let lock = "simple-{a}";
     let both = || new_history().holds(1, lock, 1000, 2000, 1).holds(2, lock, 1500, 3000, 2);
     assert_eq!(both().violations_on(Topology::Cluster).len(), 1, "nothing failed over");
     let good = |history: HistoryBuilder| assert_eq!(history.violations_on(Topology::Cluster), Vec::<String>::new());
     good(both().failover("{a}", 1100, 1200));
+    let mut automatic = both().failover("{a}", 1100, 1200);
+    automatic.0.failovers.iter_mut().for_each(|failover| failover.by_operator = false);
+    assert_eq!(automatic.violations_on(Topology::Sentinel).len(), 1, "the most recent replica has taken over");
     // The last answer of the old primary may come late.
     good(both().failover("{a}", 100, 950));
     for (tag, from, to) in [("{a}", 100, 850), ("{a}", 2100, 2200), ("{b}", 1100, 1200)] {
