@@ -14,7 +14,7 @@ use super::guard::Guard;
 use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::options::HandoffLease;
-use super::quorum::{ConfirmTarget, ConfirmTime, EarlyPoll, confirm, route};
+use super::quorum::{ConfirmTarget, ConfirmTime, confirm, route};
 use super::stake::{Stake, TakeBacks};
 use super::time_limit::TimeLimit;
 use super::wait_queue::queue::HandoffOffer;
@@ -70,7 +70,6 @@ async fn acquire_with_token(
         Ok(pending) => pending,
         Err(error) => return Break(Err(error)),
     };
-    pending.quorum_token = (lock.options.kind() == Kind::Quorum).then_some(token);
     let obtained = limit.bound(store, pin!(pending.obtain(limit))).await;
     let (fence, lease) = match obtained {
         Ok(Some(obtained)) => obtained,
@@ -115,10 +114,9 @@ pub(super) async fn confirm_lease(
     token: &Token,
     limit: &TimeLimit,
     lease: Lease,
-    early: Option<EarlyPoll<'_>>,
 ) -> Result<Option<Lease>, Error> {
     let time = ConfirmTime::new(limit.wait, limit.deadline, lease.ends(), Instant::now());
-    let seen = confirm(target, token, lease.ends(), time, early).await;
+    let seen = confirm(target, token, lease.ends(), time).await;
     if matches!(seen, Ok(None) | Err(Error::Unavailable(Unavailable { why: UnavailableReason::Unconfirmed(_), .. }))) {
         metrics::no_quorum();
     }
@@ -187,9 +185,6 @@ pub(super) struct PendingAcquire<'a> {
     route: Option<Route>,
     /// Whether no earlier request can have given the lock to the token.
     token_is_new: bool,
-    /// The token as a poll of replicas can borrow it, and the poll that has begun with the last attempt.
-    quorum_token: Option<&'a Token>,
-    early_poll: Option<EarlyPoll<'a>>,
     pub(super) exposure: Exposure,
     /// Set once the token may have a place in the store's queue.
     in_use: Option<TokenInUse>,
@@ -212,8 +207,6 @@ impl<'a> PendingAcquire<'a> {
             sent: Instant::now(),
             route: None,
             token_is_new: false,
-            quorum_token: None,
-            early_poll: None,
             exposure: Exposure::Nothing,
             in_use: None,
             waiter: None,
@@ -326,8 +319,6 @@ impl<'a> PendingAcquire<'a> {
 
     async fn attempt(&mut self, direct: &DirectAttempt<'_>, queueing: QueueMode) -> Result<Attempt, Error> {
         self.start_request();
-        self.early_poll =
-            self.quorum_token.and_then(|token| EarlyPoll::begin(self.confirm_target(), token, self.full_lease(self.sent).ends()));
         let Some(request) = &self.request else { return Err(gone(self.lock)) };
         let lock = self.lock;
         if queueing.joins {
@@ -453,8 +444,8 @@ impl<'a> PendingAcquire<'a> {
         Ok(confirmed.map(|lease| (fence, lease)))
     }
 
-    async fn confirm_with_replicas(&mut self, limit: &TimeLimit, lease: Lease) -> Result<Option<Lease>, Error> {
-        confirm_lease(self.confirm_target(), &self.token()?, limit, lease, self.early_poll.take()).await
+    async fn confirm_with_replicas(&self, limit: &TimeLimit, lease: Lease) -> Result<Option<Lease>, Error> {
+        confirm_lease(self.confirm_target(), &self.token()?, limit, lease).await
     }
 
     fn confirm_target(&self) -> ConfirmTarget<'a> {

@@ -344,7 +344,7 @@ impl<'a> PendingAcquireAll<'a> {
         lease: Lease,
     ) -> Result<Option<(u64, Lease)>, Error> {
         let token = self.request.token.clone();
-        let confirm = |route, lease| confirm_lease(confirm_target(last, route, false), &token, limit, lease, None);
+        let confirm = |route, lease| confirm_lease(confirm_target(last, route, false), &token, limit, lease);
         let (mut fence, mut confirmed) = (fence, confirm(self.route, lease).await?);
         if confirmed.is_some_and(|lease| limit.asks_again_after_replicas(&lease, Instant::now())) {
             let Some((again, lease)) = self.attempt_all().await? else { return Ok(None) };

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::clock::{Wait, after};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::LockKeys;
-use crate::store::{Demand, LeaseStatus, MAX_STATEMENT_AGE, Quorum, ReplicaAcks, ReplicaPoll, Route, Store, Token};
+use crate::store::{Demand, LeaseStatus, Quorum, ReplicaAcks, Route, Store, Token};
 
 /// What happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -221,21 +221,6 @@ pub(super) fn route(store: &dyn Store, lock: &LockKeys, demand: Option<Demand>) 
     Some(store.replicas()?.route(lock, demand?))
 }
 
-/// A poll that has begun with the first request of a new token, which saves an exchange with the primary.
-pub(super) struct EarlyPoll<'a> {
-    poll: Box<dyn ReplicaPoll + 'a>,
-    began: Instant,
-}
-
-impl<'a> EarlyPoll<'a> {
-    pub(super) fn begin(target: ConfirmTarget<'a>, token: &'a Token, ends: Option<Instant>) -> Option<Self> {
-        let route = target.route.filter(|_| target.token_is_new)?;
-        let mut poll = target.store.replicas()?.start_poll(target.lock, token, ends, route, target.demand?);
-        poll.ask_ahead();
-        Some(Self { poll, began: Instant::now() })
-    }
-}
-
 /// Asks the replicas whether they have received the request by which `token` holds the lock until `ends`, and returns the lease that
 /// they have. If too few have it in time, that is `None` for a lock of kind quorum, and an error for an ordinary one.
 pub(super) async fn confirm(
@@ -243,15 +228,13 @@ pub(super) async fn confirm(
     token: &Token,
     ends: Option<Instant>,
     mut time: ConfirmTime,
-    early: Option<EarlyPoll<'_>>,
 ) -> Result<Option<SeenLease>, Error> {
     let Some(demand) = target.demand.filter(|_| !target.needs_no_replica()) else { return Ok(Some(SeenLease::of_primary(ends))) };
     let (ConfirmTarget { store, lock, .. }, began) = (target, Instant::now());
     if !demand.is_strict {
         time = time.however_short_the_lease(store.response_timeout().unwrap_or_default(), began);
     }
-    let early = early.filter(|early| began <= early.began + MAX_STATEMENT_AGE);
-    let mut seen = poll_replicas(target, demand, token, ends, time, early).await?;
+    let mut seen = poll_replicas(target, demand, token, ends, time).await?;
     if seen == Err(ReplicaAcks::Moved) {
         // A node of a cluster may have redirected the request, or it was sent again on another connection. The present primary
         // knows whether it has the lock.
@@ -267,7 +250,7 @@ pub(super) async fn confirm(
         };
         if has_request {
             time.begin_at(now);
-            seen = poll_replicas(target, demand, token, ends, time, None).await?;
+            seen = poll_replicas(target, demand, token, ends, time).await?;
         }
     }
     let now = Instant::now();
@@ -291,14 +274,10 @@ async fn poll_replicas(
     token: &Token,
     ends: Option<Instant>,
     time: ConfirmTime,
-    early: Option<EarlyPoll<'_>>,
 ) -> Result<Result<SeenLease, ReplicaAcks>, Error> {
     let ConfirmTarget { store, lock, route, .. } = target;
     let Some((replicas, route)) = store.replicas().zip(route) else { return Err(too_few(store, demand, 0)) };
-    let mut poll = match early {
-        Some(early) => early.poll,
-        None => replicas.start_poll(lock, token, ends, route, demand),
-    };
+    let mut poll = replicas.start_poll(lock, token, ends, route, demand);
     if target.token_is_new {
         poll.token_is_new();
     }
@@ -310,7 +289,7 @@ async fn poll_replicas(
                 poll.ask(doubtful);
                 // The answers decide what comes next. For a short timer, tokio would have to wake its driver.
                 let now = Instant::now();
-                let pause = if !doubtful && poll.only_waits(after(now, FOR_ANSWERS)) { FOR_ANSWERS } else { PAUSES.1 };
+                let pause = if !doubtful && poll.only_waits() { FOR_ANSWERS } else { PAUSES.1 };
                 until.max(after(now, pause)).min(confirming.time.limit)
             }
             Action::Listen { until } => until,

@@ -129,15 +129,12 @@ pub trait ReplicaPoll: Send {
     /// Says that the request was the first with this token, so a replica that has the token has received the request.
     fn token_is_new(&mut self);
 
-    /// Sends the questions that can travel with the first request of a new token. That request follows at once.
-    fn ask_ahead(&mut self);
-
     /// Asks all replicas that have not confirmed the token and are not being asked already. With `doubtful`, the servers are also asked again
     /// for their list of replicas. Returns at once; [`ReplicaPoll::news`] gives the results.
     fn ask(&mut self, doubtful: bool);
 
-    /// Whether only answers are missing, so that there is nothing to ask before this time unless there is news.
-    fn only_waits(&self, until: Instant) -> bool;
+    /// Whether only answers are missing, so that there is nothing to ask unless there is news.
+    fn only_waits(&self) -> bool;
 
     /// When the poll last waited for the list of replicas or for a connection to one: now, if it still does. The time that replicas
     /// have for their answers begins then.

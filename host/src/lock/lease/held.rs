@@ -256,7 +256,7 @@ impl HeldState {
         let time = ConfirmTime::of_renewal(waiter, lease.lag, lease.ends(), Instant::now());
         let tenant = self.owner.label();
         let target = ConfirmTarget { tenant, store, lock: &self.lock, demand: self.demand, route, token_is_new: false };
-        let confirmed = confirm(target, &self.token, ends, time, None).await;
+        let confirmed = confirm(target, &self.token, ends, time).await;
         let mut state = self.state();
         state.tries_shared_path = !matches!(confirmed, Ok(Some(_))) && !state.tries_shared_path;
         state.lease.is_replicated = !matches!(confirmed, Ok(Some(seen)) if !seen.is_replicated);

@@ -78,9 +78,7 @@ impl Replicas for Fleet {
 impl ReplicaPoll for FleetPoll<'_> {
     fn token_is_new(&mut self) {}
 
-    fn ask_ahead(&mut self) {}
-
-    fn only_waits(&self, _: Instant) -> bool {
+    fn only_waits(&self) -> bool {
         false
     }
 

@@ -424,7 +424,7 @@ impl TrackingSession {
 
 /// Whether a server still considers itself a primary. If it does not report its role, it is taken for one.
 async fn is_primary(feed: &OpenConnection, deadline: Instant) -> Result<bool, RequestError> {
-    Ok(!matches!(Role::of(feed, None, deadline).await?, Role::Replica))
+    Ok(!matches!(Role::of(feed, deadline).await?, Role::Replica))
 }
 
 /// The ids of all nodes that have slots, as the nodes of a cluster report them. A primary that is cut off from the other nodes but not from

@@ -94,10 +94,9 @@ impl Sentinels {
         }
     }
 
-    /// What the Sentinels think of the server behind a connection. `None` if none answers that knows of the latest failover.
-    pub(super) async fn backing(&self, live: &OpenConnection) -> Option<Backing> {
-        let reports = self.reports().await.ok()?;
-        reply::backing(&reports, self.latest.load(Ordering::SeqCst), live.identity().run_id.as_deref(), live.endpoint())
+    /// What the Sentinels think of the server behind a connection. `None` if no report knows of the latest failover.
+    pub(super) fn backing(&self, reports: &[SentinelReport], live: &OpenConnection) -> Option<Backing> {
+        reply::backing(reports, self.latest.load(Ordering::SeqCst), live.identity().run_id.as_deref(), live.endpoint())
     }
 
     /// Whether every Sentinel that answers names the server with this run id as the primary, and none is about to replace it.

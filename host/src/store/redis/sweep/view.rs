@@ -42,7 +42,7 @@ impl View {
     ) -> Result<Self, RequestError> {
         let asked = server.connector().endpoint();
         match topology {
-            Topology::One(_) => Ok(single_server(&Role::of(live, asked, deadline).await?)),
+            Topology::One(_) => Ok(single_server(Role::of(live, deadline).await?)),
             Topology::Many(_) => match live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await? {
                 Value::ServerError(error) if RequestError::Answer(error.clone()).is_withheld() => {
                     tracing::debug!(?error, "the server does not report which slots are being migrated (CLUSTER NODES)");
@@ -81,11 +81,11 @@ impl View {
 
 /// The view of a single server, which has all slots. After a change of its role it counts as another server. A server that does not
 /// report its role may be a proxy that scans the keys of many.
-fn single_server(role: &Role) -> View {
+fn single_server(role: Role) -> View {
     let me = match role {
-        Role::Primary(_) => "primary",
+        Role::Primary => "primary",
         Role::Replica => "replica",
-        Role::Unknown(_) => "",
+        Role::Unknown => "",
     };
     View::new(me.to_owned(), HashMap::from([(me.to_owned(), vec![0..=SLOTS - 1])]))
 }
@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn server_counts_as_another_after_a_role_change() {
-        let primary = single_server(&Role::Primary(Ok(Vec::new())));
+        let primary = single_server(Role::Primary);
         assert_eq!(primary.own, SlotSet::ALL);
-        assert_ne!(primary.me, single_server(&Role::Replica).me);
+        assert_ne!(primary.me, single_server(Role::Replica).me);
     }
 }

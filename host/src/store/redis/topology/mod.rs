@@ -12,10 +12,10 @@ use super::server::Server;
 use crate::store::address::Endpoint;
 use crate::store::home::Home;
 
-mod acks;
 pub(super) mod cluster;
+mod poll;
 pub(super) mod primary;
-pub(super) mod replica_list;
+mod readings;
 mod replica_set;
 pub(super) mod replicas;
 mod replication;
@@ -27,7 +27,6 @@ pub(super) mod survey;
 
 use cluster::Cluster;
 use primary::Primary;
-use replica_set::ReplicaSet;
 use slots::redirection;
 
 /// The servers of a store. Cheap to clone.
@@ -150,14 +149,6 @@ impl Topology {
         }
     }
 
-    /// The replicas of the server that has a key, if they are known, or why they are not.
-    pub(super) fn replica_set(&self, key: &str) -> Option<Result<ReplicaSet, RequestError>> {
-        match self {
-            Self::One(primary) => primary.replicas.replica_set(),
-            Self::Many(cluster) => cluster.replica_set(key).map(Ok),
-        }
-    }
-
     /// How many requests a cluster has redirected.
     pub(super) fn redirections(&self) -> u64 {
         match self {
@@ -171,22 +162,6 @@ impl Topology {
         match self {
             Self::One(_) => None,
             Self::Many(cluster) => cluster.redirected_since(key, redirections),
-        }
-    }
-
-    /// Refreshes the topology in the background.
-    pub(super) fn request_refresh(&self) {
-        match self {
-            Self::One(primary) => primary.replicas.request_refresh(primary.path),
-            Self::Many(cluster) => cluster.request_refresh(),
-        }
-    }
-
-    /// Changes when a key may have other replicas than before.
-    pub(super) fn refreshed(&self) -> watch::Receiver<()> {
-        match self {
-            Self::One(primary) => primary.replicas.refreshed(),
-            Self::Many(cluster) => cluster.changes(),
         }
     }
 

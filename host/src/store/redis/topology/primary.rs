@@ -3,17 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::replica_list::ReplicaList;
 use crate::store::redis::connection::Path;
 use crate::store::redis::connection::connector::Connector;
 use crate::store::redis::sentinel::Sentinels;
 use crate::store::redis::server::{Authority, Server};
 
-/// The primary and its replicas, as one path reaches them. Cheap to clone.
+/// The primary, as one path reaches it. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Primary {
     pub(crate) server: Arc<Server>,
-    pub(super) replicas: ReplicaList,
     pub(super) path: Path,
 }
 
@@ -22,7 +20,6 @@ impl Primary {
     pub(crate) fn new(connector: Connector, timeout: Duration) -> Self {
         let authority =
             Sentinels::of(&connector, timeout).map_or(Authority::Address, |found| Authority::Sentinels(Arc::new(found)));
-        let server = Server::new(connector, timeout, authority);
-        Self { replicas: ReplicaList::new(Arc::clone(&server), timeout), server, path: Path::Shared }
+        Self { server: Server::new(connector, timeout, authority), path: Path::Shared }
     }
 }

@@ -67,22 +67,22 @@ impl Replication {
     }
 
     /// The replicas that follow the server now, by the addresses that they announce.
-    pub(super) fn following(&self) -> impl Iterator<Item = &Endpoint> {
+    pub(super) fn following(&self) -> impl Iterator<Item = &Endpoint> + Clone {
         self.followers.iter().filter(|line| line.is_online && !line.hangs && line.address.port != 0).map(|line| &line.address)
     }
 
-    /// Whether this server is a replica of that primary.
-    pub(super) fn is_replica_of(&self, primary: &Self) -> bool {
-        !self.is_primary && self.has_stream_of(primary)
+    /// Whether this server is a replica of the primary with that stream.
+    pub(super) fn follows(&self, stream: &str) -> bool {
+        !self.is_primary && self.has(stream)
     }
 
-    /// Whether this server is that primary.
-    pub(super) fn is(&self, primary: &Self) -> bool {
-        self.is_primary && self.has_stream_of(primary)
+    /// Whether this server is the primary with that stream.
+    pub(super) fn writes(&self, stream: &str) -> bool {
+        self.is_primary && self.has(stream)
     }
 
-    fn has_stream_of(&self, primary: &Self) -> bool {
-        !self.id.is_empty() && self.id == primary.id
+    fn has(&self, stream: &str) -> bool {
+        !self.id.is_empty() && self.id == stream
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn report_without_a_stream_proves_nothing() {
         let [primary, replica] = ["role:master\r\n", "role:slave\r\n"].map(|text| Replication::parse(text).unwrap());
-        assert!(!replica.is_replica_of(&primary) && replica.offset < primary.offset);
+        assert!(!replica.follows(&primary.id) && replica.offset < primary.offset);
     }
 
     #[test]
@@ -140,8 +140,8 @@ mod tests {
             Replication::parse(&text).unwrap()
         };
         assert_eq!(replica("new").offset, 14);
-        assert!(replica("new").is_replica_of(&primary) && !replica("new").is(&primary));
-        assert!(!replica("old").is_replica_of(&primary));
-        assert!(primary.is(&primary) && !primary.is_replica_of(&primary));
+        assert!(replica("new").follows(&primary.id) && !replica("new").writes(&primary.id));
+        assert!(!replica("old").follows(&primary.id));
+        assert!(primary.writes(&primary.id) && !primary.follows(&primary.id));
     }
 }

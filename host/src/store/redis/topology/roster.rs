@@ -16,9 +16,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::replica_list::RECENTLY_LEFT;
 use super::replication::{Follower, Replication};
 use crate::store::address::Endpoint;
+
+/// How long a replica that has left can still count, unless the Sentinels or the cluster say what became of it. The time begins when it is
+/// first missed: a process that was idle cannot know that it left earlier.
+pub(super) const RECENTLY_LEFT: Duration = Duration::from_mins(1);
 
 /// How long locks wait for a question to a replica or to the Sentinels. After that, these count as silent.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);

@@ -92,7 +92,7 @@ pub(crate) fn parse_address(address: &str, asked: Option<&Endpoint>) -> Option<E
 }
 
 /// A node that does not know its own address leaves it out. It is then the one by which the node was reached.
-pub(crate) fn known_host(host: String, asked: Option<&Endpoint>) -> Option<String> {
+fn known_host(host: String, asked: Option<&Endpoint>) -> Option<String> {
     if host.is_empty() || host == "?" { asked.map(|asked| asked.host.clone()) } else { Some(host) }
 }
 

@@ -11,26 +11,28 @@ use redis::Value;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::replica_list::RECENTLY_LEFT;
-use super::replica_set::{DUE, ReplicaServers};
+use super::replica_set::{DUE, ReplicaList, ReplicaServers};
 use super::replication::{Follower, Replication};
-use super::roster::{Count, MOST_AGE, PATIENCE, REST, Roster, Shown};
+use super::roster::{Count, MOST_AGE, PATIENCE, RECENTLY_LEFT, REST, Roster, Shown};
 use super::{Topology, has_hung_up};
 use crate::names::LockKeys;
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::identity::ServerKind;
-use crate::store::redis::connection::request_error::RequestError;
+use crate::store::redis::connection::request_error::{RequestError, lines};
 use crate::store::redis::connection::{OpenConnection, Path};
-use crate::store::redis::sentinel::reply::Backing;
+use crate::store::redis::sentinel::reply::{Backing, PrimaryStatus, primary_status};
 use crate::store::redis::server::{Authority, Server};
 use crate::store::redis::{metrics, scripts};
-use crate::store::{Confirmation, Demand, MAX_STATEMENT_AGE};
+use crate::store::{Confirmation, Demand, MAX_STATEMENT_AGE, Quorum};
 use crate::util::lock;
 
 /// How long one `WAIT` blocks, in ms. The primary is asked again after it, so a replica that has died is missed soon.
 const WAIT_MILLIS: u32 = 50;
+
+/// The pause between two questions to the Sentinels while a lock of kind quorum doubts their list. Each process asks all of them.
+const DOUBTING: Duration = Duration::from_millis(250);
 
 /// What this process knows about the replicas of one primary.
 #[derive(Debug, Default)]
@@ -41,7 +43,9 @@ pub(crate) struct Survey {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
+    /// Which replicas count for ordinary locks, and which for those of kind quorum outside a cluster.
     pub(super) roster: Roster,
+    pub(super) list: ReplicaList,
     /// When the statement that the roster has was asked for.
     stated_at: Option<Instant>,
     replicas: ReplicaServers,
@@ -73,6 +77,10 @@ pub(super) struct Rounds {
     /// The last round in which `WAIT` has counted, and its count.
     pub(super) acks: (u64, usize),
     pub(super) said: Option<Statement>,
+    /// The whole of that statement, or why it is withheld.
+    pub(super) report: Option<Result<Replication, RequestError>>,
+    /// The last reply to `CLUSTER NODES`, and when it was asked for. It is empty if the user lacks the right.
+    pub(super) nodes: Option<(String, Instant)>,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +89,9 @@ struct Wanted {
     acks: usize,
     /// The key for `mark.lua`. Without one, `WAIT` only shows whether it is permitted.
     mark: Option<String>,
+    /// Whether the primary has to make a statement, however recent the last one is, and whether it has to name the nodes of its cluster.
+    statement: bool,
+    nodes: bool,
 }
 
 /// What the primary has said about itself.
@@ -119,7 +130,8 @@ struct SentinelView {
 #[derive(Default)]
 struct Outcome {
     /// `None` if it was not asked for, and an error if it is withheld.
-    replication: Option<Result<Replication, ()>>,
+    replication: Option<Result<Replication, RequestError>>,
+    nodes: Option<String>,
     acks: Option<usize>,
     is_wait_denied: bool,
 }
@@ -195,14 +207,15 @@ impl State {
     }
 
     /// Whether a request over this connection should be accompanied by a round, which would otherwise have to follow it.
-    pub(super) fn is_due(&self, primary: &Server, path: Path, connection: u64, now: Instant) -> bool {
+    pub(super) fn is_due(&self, primary: &Server, path: Path, connection: u64, is_strict: bool, now: Instant) -> bool {
         let rounds = self.rounds(path);
         let is_stale = match rounds.said.filter(|said| said.connection == connection) {
             Some(Statement { role: Role::Untold, .. }) => return false,
-            Some(said) => now > said.asked + DUE,
+            // The other half of the time is for the request.
+            Some(said) => now > said.asked + if is_strict { MAX_STATEMENT_AGE / 2 } else { DUE },
             None => true,
         };
-        is_stale && !rounds.has_task && (rounds.said.is_none() || self.count(primary, now).in_service == 0)
+        is_stale && !rounds.has_task && (is_strict || rounds.said.is_none() || self.count(primary, now).in_service == 0)
     }
 
     /// Names what locks wait for.
@@ -216,7 +229,7 @@ impl State {
     }
 
     /// How locks are confirmed at the moment; `None` if the primary has not said.
-    pub(super) fn confirmation(&self, path: Path, now: Instant) -> Option<Confirmation> {
+    fn confirmation(&self, path: Path, now: Instant) -> Option<Confirmation> {
         let in_service = |can_wait| self.roster.count(can_wait, now).in_service > 0;
         Some(match self.rounds(path).said?.role {
             Role::Demoted => return None,
@@ -235,14 +248,51 @@ impl Surveyor {
 
     /// Asks for a round that begins after this call, and returns its number. It waits for as many replicas as `demand` needs.
     pub(super) fn request_round(&self, demand: Option<Demand>, lock: Option<&LockKeys>) -> u64 {
+        self.request(|wanted, in_service| {
+            wanted.acks = wanted.acks.max(demand.map_or(0, |demand| demand.needed(in_service).min(in_service)));
+            if wanted.acks > 0 && wanted.mark.is_none() {
+                wanted.mark = lock.map(|lock| format!("{}mark", lock.channel()));
+            }
+        })
+    }
+
+    /// The same for a round in which the primary makes a statement, and may also name the nodes of its cluster.
+    pub(super) fn request_statement(&self, with_nodes: bool) -> u64 {
+        self.request(|wanted, _| (wanted.statement, wanted.nodes) = (true, wanted.nodes || with_nodes))
+    }
+
+    /// Asks the cluster or the Sentinels for the replicas sooner than that is due.
+    pub(super) fn doubt_list(&self, now: Instant) {
+        match &self.topology {
+            Topology::One(_) => self.ask_sentinels_after(DOUBTING, true, &mut self.survey().state(), now),
+            Topology::Many(cluster) => cluster.request_refresh(),
+        }
+    }
+
+    /// Finds out how the replicas confirm ordinary locks. `None` if the primary does not say in time.
+    pub(super) async fn confirmation(&self) -> Option<Confirmation> {
+        let (survey, mut changes, path) = (self.survey(), self.survey().changes(), self.topology.path());
+        let settled = async {
+            // The first round finds the replicas, and the second tries `WAIT`.
+            for attempt in 1.. {
+                let round = self.request_round(Some(Demand { quorum: Quorum::One, is_strict: false }), None);
+                let _ = changes.wait_for(|()| survey.state().rounds(path).ended >= round).await;
+                if attempt >= 2 && !survey.state().count(&self.primary, Instant::now()).is_unsettled {
+                    return;
+                }
+                sleep(if attempt < 2 { Duration::ZERO } else { REST }).await;
+            }
+        };
+        let _ = timeout(self.timeout, settled).await;
+        survey.state().confirmation(path, Instant::now())
+    }
+
+    /// `want` also gets the number of replicas in service.
+    fn request(&self, want: impl FnOnce(&mut Wanted, usize)) -> u64 {
         let (path, mut state) = (self.topology.path(), self.survey().state());
         let in_service = state.count(&self.primary, Instant::now()).in_service;
         let rounds = state.rounds_mut(path);
-        let wanted = rounds.wanted.get_or_insert_default();
-        wanted.acks = wanted.acks.max(demand.map_or(0, |demand| demand.needed(in_service).min(in_service)));
-        if wanted.acks > 0 && wanted.mark.is_none() {
-            wanted.mark = lock.map(|lock| format!("{}mark", lock.channel()));
-        }
+        want(rounds.wanted.get_or_insert_default(), in_service);
         let (round, has_task) = (rounds.begun + 1, std::mem::replace(&mut rounds.has_task, true));
         // A runtime that has shut down drops the task at once, and that locks the mutex.
         drop(state);
@@ -258,11 +308,11 @@ impl Surveyor {
     /// Performs the next round, and returns false if none is wanted.
     async fn round(&self) -> bool {
         let (path, asked) = (self.topology.path(), Instant::now());
-        let (round, wanted, with_statement) = {
+        let (round, wanted, waits) = {
             let mut state = self.survey().state();
             let (is_whole, can_wait) = (state.roster.is_whole(), state.can_wait(asked));
             let rounds = state.rounds_mut(path);
-            let Some(wanted) = rounds.wanted.take() else {
+            let Some(mut wanted) = rounds.wanted.take() else {
                 rounds.has_task = false;
                 return false;
             };
@@ -273,14 +323,15 @@ impl Surveyor {
                 waits && wanted.mark.is_some() && is_whole && !rounds.fell_short && rounds.said.is_some_and(is_recent);
             let (round, reads_offsets) = (rounds.begun, wanted.acks > 0 && (!waits || rounds.is_impaired));
             self.ask_others(&mut state, reads_offsets, asked);
-            (round, Some(wanted).filter(|_| waits), !is_routine)
+            wanted.statement |= !is_routine;
+            (round, wanted, waits)
         };
-        let answered = self.ask_primary(wanted.as_ref(), with_statement, asked + self.timeout).await;
+        let answered = self.ask_primary(&wanted, waits, asked + self.timeout).await;
         let mut state = self.survey().state();
         let rounds = state.rounds_mut(path);
         (rounds.ended, rounds.is_opening) = (round, false);
         let acks = answered.as_ref().ok().and_then(|(_, outcome)| outcome.acks);
-        if let Some(wanted) = wanted {
+        if waits {
             (rounds.is_impaired, rounds.fell_short) = (acks.is_none(), acks < Some(wanted.acks));
         }
         match answered {
@@ -295,35 +346,43 @@ impl Surveyor {
     /// Returns the connection for requests too.
     async fn ask_primary(
         &self,
-        wanted: Option<&Wanted>,
-        with_statement: bool,
+        wanted: &Wanted,
+        waits: bool,
         deadline: Instant,
     ) -> Result<(Arc<OpenConnection>, Outcome), RequestError> {
         let live = self.primary.connect(self.topology.path(), deadline).await?;
         // What a proxy reports is about any of its servers.
         if live.identity().kind == ServerKind::Proxy || live.identity().is_replica {
-            return Ok((live, Outcome { replication: Some(Err(())), ..Outcome::default() }));
+            let fault = live.identity().required_run_id().err();
+            let fault = fault.unwrap_or_else(|| RequestError::Unreachable(format!("{} is not a primary", live.endpoint())));
+            return Ok((live, Outcome { replication: Some(Err(fault)), ..Outcome::default() }));
         }
-        let own = if wanted.is_some() { self.connect_for_wait().await } else { None };
+        let own = if waits { self.connect_for_wait().await } else { None };
         let mut commands = redis::Pipeline::with_capacity(4);
-        let wanted = wanted.filter(|_| own.is_some());
-        if let Some(Wanted { acks, mark }) = wanted {
-            if let Some(key) = mark {
+        if own.is_some() {
+            if let Some(key) = &wanted.mark {
                 if matches!(self.topology, Topology::Many(_)) {
                     commands.cmd("ASKING");
                 }
                 commands.cmd("EVAL").arg(scripts::MARK).arg(1).arg(key);
             }
-            commands.cmd("WAIT").arg(acks).arg(WAIT_MILLIS);
+            commands.cmd("WAIT").arg(wanted.acks).arg(WAIT_MILLIS);
         }
-        let with_statement = with_statement || wanted.is_none();
+        let with_statement = wanted.statement || own.is_none();
         if with_statement {
             commands.cmd("INFO").arg("replication");
         }
+        if wanted.nodes {
+            commands.cmd("CLUSTER").arg("NODES");
+        }
         let mut replies = own.as_ref().unwrap_or(&live).send_all(&commands, deadline.max(Instant::now() + self.timeout)).await?;
+        let nodes = match replies.pop_if(|_| wanted.nodes).map(|nodes| lines(&nodes, "a list of nodes")) {
+            Some(Err(fault)) if fault.is_withheld() => Some(String::new()),
+            nodes => nodes.transpose()?,
+        };
         let replication = match replies.pop_if(|_| with_statement).as_ref().map(Replication::read) {
             Some(Err(fault)) if fault.may_pass() => return Err(fault),
-            replication => replication.map(|replication| replication.map_err(drop)),
+            replication => replication,
         };
         let (counted, marked) = (replies.pop(), replies.pop());
         let acks = match (&counted, marked) {
@@ -333,7 +392,7 @@ impl Surveyor {
         // A primary that has been demoted refuses `WAIT` too.
         let is_wait_denied = matches!(&replication, Some(Ok(said)) if said.is_primary)
             && matches!(counted, Some(Value::ServerError(error)) if RequestError::Answer(error.clone()).is_withheld());
-        Ok((live, Outcome { replication, acks, is_wait_denied }))
+        Ok((live, Outcome { replication, nodes, acks, is_wait_denied }))
     }
 
     /// A server can serve open connections and refuse new ones. An attempt that is only slow continues, for a later round.
@@ -358,25 +417,29 @@ impl Surveyor {
         if outcome.is_wait_denied {
             state.wait_denied_at = Some(now);
         }
+        if let Some(nodes) = outcome.nodes {
+            state.rounds_mut(path).nodes = Some((nodes, asked));
+        }
         if let Some(replication) = outcome.replication {
             let role = match &replication {
                 Ok(said) if said.is_primary => Role::Primary(said.offset),
                 Ok(_) => Role::Demoted,
-                Err(()) => Role::Untold,
+                Err(_) => Role::Untold,
             };
             let has_tool = replication.as_ref().is_ok_and(|said| said.followers.iter().any(Follower::is_counted_tool));
             state.rounds_mut(path).said = Some(Statement { round, asked, connection: live.number(), role, has_tool });
-            match (role, replication) {
+            match (role, &replication, &self.topology) {
                 // The other path may have been faster with a later question.
-                (Role::Primary(_), Ok(said)) if state.stated_at <= Some(asked) => {
-                    self.record_statement(state, &said, asked);
+                (Role::Primary(_), Ok(said), _) if state.stated_at <= Some(asked) => {
+                    self.record_statement(state, live, said, asked);
                     outcome.acks.into_iter().for_each(|acks| state.roster.record_wait(acks));
                     self.ask_others(state, false, now);
                 }
-                (Role::Demoted, _) if matches!(self.topology, Topology::One(_)) => self.primary.reconnect(),
-                (Role::Demoted, _) => self.topology.request_refresh(),
+                (Role::Demoted, _, Topology::One(_)) => self.primary.reconnect(),
+                (Role::Demoted, _, Topology::Many(cluster)) => cluster.request_refresh(),
                 _ => {}
             }
+            state.rounds_mut(path).report = Some(replication);
             self.report_confirmation(state, now);
         }
         let rounds = state.rounds_mut(path);
@@ -385,7 +448,7 @@ impl Surveyor {
         }
     }
 
-    fn record_statement(&self, state: &mut State, said: &Replication, asked: Instant) {
+    fn record_statement(&self, state: &mut State, live: &OpenConnection, said: &Replication, asked: Instant) {
         if state.stated_at.replace(asked).is_some() && said.id != state.roster.stream() {
             state.sentinels.said = None;
         }
@@ -401,8 +464,16 @@ impl Surveyor {
                 cluster.request_refresh();
             }
         }
-        let State { replicas, roster, .. } = state;
-        replicas.retain(|replica| replica.connector().endpoint().is_some_and(|address| roster.has(address)));
+        let State { replicas, roster, list, .. } = state;
+        if matches!(self.topology, Topology::One(_)) {
+            let (run_id, has_sentinels) = (live.identity().required_run_id(), self.primary.sentinels().is_some());
+            list.record_statement(run_id, said, asked, has_sentinels, &mut |address| self.replica_at(address, replicas));
+        }
+        replicas.retain(|replica| list.has(replica) || replica.connector().endpoint().is_some_and(|address| roster.has(address)));
+    }
+
+    fn replica_at(&self, address: &Endpoint, known: &mut ReplicaServers) -> Arc<Server> {
+        known.get(address, |address| Server::new(self.primary.connector().to(address), self.timeout, Authority::None))
     }
 
     fn report_confirmation(&self, state: &mut State, now: Instant) {
@@ -417,8 +488,7 @@ impl Surveyor {
     /// server delays no other.
     fn ask_others(&self, state: &mut State, for_offsets: bool, now: Instant) {
         for address in state.roster.begin_questions(for_offsets, now) {
-            let new = |address| Server::new(self.primary.connector().to(address), self.timeout, Authority::None);
-            let (replica, stream) = (state.replicas.get(&address, new), state.roster.stream().to_owned());
+            let (replica, stream) = (self.replica_at(&address, &mut state.replicas), state.roster.stream().to_owned());
             Path::Renewals.spawn(self.clone().ask_replica(address, replica, stream, now));
         }
         if state.roster.doubts_primary(now) && state.primary_doubted_at.is_none_or(|doubted| now >= doubted + PATIENCE) {
@@ -428,13 +498,16 @@ impl Surveyor {
                 Topology::Many(cluster) => cluster.request_refresh(),
             }
         }
-        if self.primary.sentinels().is_some() {
-            let is_urgent = !state.sentinels.is_failing && (state.sentinels.said.is_none() || state.is_contested(now));
-            let view = &mut state.sentinels;
-            if !view.is_asked && view.asked.is_none_or(|asked| now >= asked + if is_urgent { REST } else { DUE }) {
-                (view.asked, view.is_asked) = (Some(now), true);
-                Path::Renewals.spawn(self.clone().ask_sentinels(now));
-            }
+        let is_urgent = !state.sentinels.is_failing && (state.sentinels.said.is_none() || state.is_contested(now));
+        self.ask_sentinels_after(if is_urgent { REST } else { DUE }, false, state, now);
+    }
+
+    /// Asks the Sentinels, if there are any, and the last question was this `pause` ago.
+    fn ask_sentinels_after(&self, pause: Duration, is_doubted: bool, state: &mut State, now: Instant) {
+        let view = &mut state.sentinels;
+        if self.primary.sentinels().is_some() && !view.is_asked && view.asked.is_none_or(|asked| now >= asked + pause) {
+            (view.asked, view.is_asked) = (Some(now), true);
+            Path::Renewals.spawn(self.clone().ask_sentinels(is_doubted, now));
         }
     }
 
@@ -456,22 +529,32 @@ impl Surveyor {
         self.survey().changed.send_replace(());
     }
 
-    async fn ask_sentinels(self, asked: Instant) {
-        let live = self.primary.open(self.topology.path());
-        let backing = match self.primary.sentinels().zip(live) {
-            Some((sentinels, live)) => sentinels.backing(&live).await.filter(|_| !live.is_closed()).ok_or(live.is_closed()),
-            None => Err(true),
+    async fn ask_sentinels(self, is_doubted: bool, asked: Instant) {
+        let answer = match self.primary.sentinels().zip(self.primary.open(self.topology.path())) {
+            Some((sentinels, live)) => Some((sentinels, sentinels.reports().await, live)),
+            None => None,
         };
-        let mut state = self.survey().state();
+        let (mut state, mut is_replaced) = (self.survey().state(), false);
         state.sentinels.is_asked = false;
-        match backing {
-            Ok(backing) => {
+        if let Some((sentinels, reports, live)) = answer.filter(|(.., live)| !live.is_closed()) {
+            let backing = reports.as_ref().ok().and_then(|reports| sentinels.backing(reports, &live));
+            state.sentinels.is_failing = backing.is_none() || asked.elapsed() >= PATIENCE;
+            if let Some(backing) = backing {
                 state.roster.record_list(&backing.replicas.iter(), asked);
-                (state.sentinels.said, state.sentinels.is_failing) = (Some((backing, asked)), asked.elapsed() >= PATIENCE);
+                state.sentinels.said = Some((backing, asked));
             }
-            Err(has_lost_primary) => state.sentinels.is_failing |= !has_lost_primary,
+            if let Some(run_id) = &live.identity().run_id {
+                let status = reports.map(|reports| primary_status(&reports, run_id, live.endpoint()));
+                is_replaced = matches!(status, Ok(PrimaryStatus::Replaced));
+                let State { replicas, list, .. } = &mut *state;
+                list.record_status(run_id, status, asked, &mut |address| self.replica_at(address, replicas));
+            }
         }
         drop(state);
+        if is_doubted && is_replaced {
+            // The next connection may lead to the new primary.
+            self.primary.reconnect();
+        }
         self.survey().changed.send_replace(());
     }
 }
