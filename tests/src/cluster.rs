@@ -200,6 +200,20 @@ impl Cluster {
         self.wait_until_whole()
     }
 
+    /// Moves the slot of a key to this primary at once, by Valkey's atomic migration. Returns false if the server lacks that.
+    ///
+    /// # Errors
+    /// If a node refuses.
+    pub fn move_atomically(&self, key: &str, to: &Server) -> Result<bool> {
+        let (slot, from) = (self.slot(key)?, self.primary_of(key)?);
+        if !from.command::<Vec<String>>(&["CLUSTER", "HELP"])?.iter().any(|line| line.starts_with("MIGRATESLOTS")) {
+            return Ok(false);
+        }
+        let number = slot.to_string();
+        from.command::<()>(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &number, &number, "NODE", &id(to)?])?;
+        self.wait_for_another(slot, from.announced()).map(|()| true)
+    }
+
     /// Begins to move the slot of a key to the next primary. From then on, both can have keys of the slot.
     ///
     /// # Errors

@@ -37,13 +37,16 @@ const SERVERS: [Server; 3] = [
 const PROGRAM: [&str; 2] = ["--test", "all"];
 
 /// The modules of it that run on the oldest and the newest version in `release-check`.
-const ALWAYS: [&str; 4] = ["store_suite::", "lock_scripts::", "lock_redis::", "rights::"];
+const ALWAYS: [&str; 6] =
+    ["store_suite::", "lock_scripts::", "lock_redis::", "lock_quorum::ordinary::", "resharding::continuous::", "rights::"];
 
 /// The modules that run on all versions with `--servers`.
-const ALL: [&str; 8] = [
+const ALL: [&str; 10] = [
     "store_suite::",
     "lock_scripts::",
     "lock_redis::",
+    "lock_quorum::ordinary::",
+    "resharding::continuous::",
     "cache_tags::",
     "cache_near::",
     "cache_sweeps::",

@@ -40,6 +40,9 @@ fn set_node_timeout(cluster: &Cluster, millis: &str) -> Result<()> {
 fn migrate(cluster: &Cluster, lock: &str, pace: Pace, end: Instant) -> Result<()> {
     let from = cluster.primary_of(lock)?;
     let to = cluster.primaries()?.into_iter().find(|to| to.port() != from.port()).context("there is only one primary")?;
+    if matches!(pace, Pace::Steady(seed) if seed % 2 == 0) && cluster.move_atomically(lock, to)? {
+        return Ok(());
+    }
     let slot = from.command::<u16>(&["CLUSTER", "KEYSLOT", lock])?.to_string();
     let migration = cluster.begin_move_to(lock, to)?;
     let mut keys: Vec<String> = from.command(&["CLUSTER", "GETKEYSINSLOT", &slot, "1000"])?;

@@ -64,7 +64,7 @@ pub(crate) enum OldPrimary {
 /// How the keys of a slot move. The number is the seed of their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pace {
-    /// One after the other.
+    /// One after the other. With an even seed, a server that has atomic migration moves all at once.
     Steady(u64),
     /// Half of them at once, and the others at the end of the fault.
     Interrupted(u64),
