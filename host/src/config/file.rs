@@ -108,7 +108,14 @@ pub(super) struct Store {
 pub(super) struct Lock {
     /// How many of the replicas in service have to confirm each lock: "one", the "majority", "all", or a fixed number, such as
     /// { at-least = 2 }. With "off", a failover can give a held lock to a second holder. A lock of kind quorum needs at least the majority.
+    #[serde(default, deserialize_with = "quorum")]
     pub(super) quorum: Option<Quorum>,
+}
+
+/// Serde's own errors name no form for a number, and would suggest "one" for "none".
+fn quorum<'de, D: serde::Deserializer<'de>>(written: D) -> Result<Option<Quorum>, D::Error> {
+    let forms = r#"quorum is "off", "one", "majority", "all", or a number of replicas above 0, as in { at-least = 2 }"#;
+    Quorum::deserialize(written).map(Some).map_err(|_| serde::de::Error::custom(forms))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]

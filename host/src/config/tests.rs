@@ -51,9 +51,9 @@ fn config_quorum_is_a_word_or_a_number() {
     for (written, meant) in [("\"off\"", "quorum: Off"), ("\"all\"", "quorum: All"), ("{ at-least = 2 }", "quorum: AtLeast(2)")] {
         assert!(built(written).contains(meant), "{}", built(written));
     }
-    for wrong in ["\"most\"", "{ at-least = 0 }", "2"] {
+    for wrong in ["\"none\"", "{ at-least = 0 }", "2"] {
         let text = refusal(&format!("version = 1\n[lock]\nquorum = {wrong}"));
-        assert!(text.contains("line 3"), "{text}");
+        assert!(text.contains("line 3") && text.contains("{ at-least = 2 }") && !text.contains("did you mean"), "{text}");
     }
 }
 
