@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use bellwether::lock::LockHandle;
 use futures_util::future::try_join_all;
 use tokio::task::JoinHandle;
 
@@ -107,7 +106,7 @@ async fn confirmed_locks_outlast_atomic_moves_of_their_slot() {
     let cluster = Cluster::start().unwrap();
     let (here, there) = (locks(open(&cluster).await), locks(open(&cluster).await));
     let types = |locks: &Locks| [locks.lock("fair").fair(true), locks.write_lock("write"), locks.permit("permit", 1)];
-    let guards = try_join_all(types(&here).iter().map(LockHandle::acquire)).await.unwrap();
+    let guards = try_join_all(types(&here).map(async |lock| lock.acquire().await)).await.unwrap();
     let processes = Processes::start(&cluster).await;
     for _ in 0..MOVES {
         processes.get_ahead();
