@@ -22,6 +22,7 @@ mod replication;
 pub(super) mod role;
 mod roster;
 mod shard_members;
+mod shortcut;
 pub(super) mod slots;
 pub(super) mod survey;
 

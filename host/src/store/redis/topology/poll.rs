@@ -1,7 +1,9 @@
 //! Follows one request for a lock through the rounds of a [survey](super::survey), until enough replicas have it.
 //!
 //! A replica has the request of an ordinary lock if `WAIT` has counted it in a later round, or if it has reached the offset that the primary
-//! had in one. Neither depends on the type of the lock. A lock of kind quorum has stricter rules: it reckons with a larger
+//! had in one. Neither depends on the type of the lock. A plain lock may have a [shortcut](super::shortcut).
+//!
+//! A lock of kind quorum has stricter rules: it reckons with a larger
 //! [set of replicas](super::replica_set), and each of them has to [show the lock](super::readings).
 
 use std::ops::RangeInclusive;
@@ -19,7 +21,7 @@ use super::roster::REST;
 use super::survey::{Role, Rounds, State, Statement, Surveyor};
 use crate::clock::after;
 use crate::error::{Error, Unavailable};
-use crate::names::LockKeys;
+use crate::names::{LockKeys, LockType};
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::server::Server;
 use crate::store::{Demand, MAX_STATEMENT_AGE, ReplicaAcks, ReplicaPoll, Reply, Route, Token};
@@ -36,6 +38,8 @@ pub(super) struct Poll<'a> {
     /// The address of the store, for errors.
     store: &'a str,
     lock: &'a LockKeys,
+    token: &'a Token,
+    ends: Option<Instant>,
     demand: Demand,
     /// The connection that the request used; `None` at a node that it was redirected to.
     route: Option<Route>,
@@ -49,14 +53,16 @@ pub(super) struct Poll<'a> {
     acks: usize,
     /// An offset of the primary that includes the request.
     offset: Option<i64>,
-    strict: Option<Box<Strict<'a>>>,
+    way: Way<'a>,
 }
 
-/// What only a lock of kind quorum needs.
-struct Strict<'a> {
-    readings: Readings<'a>,
-    /// Changes with the map of a cluster, which names the replicas.
-    map_changes: Option<watch::Receiver<()>>,
+/// How the replicas show that they have the request.
+enum Way<'a> {
+    Rounds,
+    /// These replicas are about to be read, and then are being read. Rounds follow if none shows the lock.
+    Shortcut(Box<Readings<'a>>, Option<Arc<[Arc<Server>]>>),
+    /// The receiver changes with the map of a cluster, which names the replicas.
+    Strict(Box<Readings<'a>>, Option<watch::Receiver<()>>),
 }
 
 impl<'a> Poll<'a> {
@@ -71,25 +77,36 @@ impl<'a> Poll<'a> {
     ) -> Self {
         let redirected_to = surveyor.topology.redirected_since(lock.key(), route.redirections);
         let redirected_to = redirected_to.filter(|node| !demand.is_strict && !Arc::ptr_eq(node, &surveyor.primary));
-        let strict = demand.is_strict.then(|| {
-            Box::new(Strict { readings: Readings::new(&surveyor, lock, token, ends), map_changes: surveyor.topology.changes() })
-        });
-        Self { route: Some(route), redirected_to, strict, ..Self::at(surveyor, store, lock, demand) }
+        let way = if demand.is_strict {
+            Way::Strict(Box::new(Readings::new(&surveyor, lock, token, ends)), surveyor.topology.changes())
+        } else {
+            Way::Rounds
+        };
+        Self { route: Some(route), redirected_to, way, ..Self::at(surveyor, store, lock, (token, ends), demand) }
     }
 
     /// For an ordinary lock, at any connection to this primary.
-    fn at(surveyor: Surveyor, store: &'a str, lock: &'a LockKeys, demand: Demand) -> Self {
+    fn at(
+        surveyor: Surveyor,
+        store: &'a str,
+        lock: &'a LockKeys,
+        (token, ends): (&'a Token, Option<Instant>),
+        demand: Demand,
+    ) -> Self {
         let survey = surveyor.primary.survey();
         let (changes, state) = (survey.changes(), survey.state());
         let rounds = state.rounds(surveyor.topology.path());
         let first = rounds.begun + 1;
-        // The round that accompanies the request is enough for a primary without replicas.
-        let awaited = if state.roster.is_empty() { rounds.last_requested() } else { 0 };
+        // The round that accompanies the request is enough for a primary without replicas, and for a lock that is read on them.
+        let is_enough = state.roster.is_empty() || demand.is_strict || state.shortcut.is_usual;
+        let awaited = if is_enough { rounds.last_requested() } else { 0 };
         drop(state);
         Self {
             surveyor,
             store,
             lock,
+            token,
+            ends,
             demand,
             route: None,
             redirected_to: None,
@@ -99,7 +116,7 @@ impl<'a> Poll<'a> {
             awaited,
             acks: 0,
             offset: None,
-            strict: None,
+            way: Way::Rounds,
         }
     }
 
@@ -120,7 +137,7 @@ impl<'a> Poll<'a> {
     /// What the server behind the connection has said, if that is recent enough. A strict lock needs an offset that includes its request,
     /// unless its token is new.
     fn statement(&self, rounds: &Rounds, connection: u64) -> Option<Statement> {
-        let needs_offset = self.strict.as_ref().is_some_and(|strict| !strict.readings.token_is_new);
+        let needs_offset = matches!(&self.way, Way::Strict(readings, _) if !readings.token_is_new);
         let is_recent = |said: &Statement| self.is_recent(said.asked) && (!needs_offset || said.round >= self.first);
         rounds.said.filter(|said| said.connection == connection && is_recent(said))
     }
@@ -133,7 +150,7 @@ impl<'a> Poll<'a> {
         let Some(connection) = self.connection() else { return Ok(ReplicaAcks::Moved) };
         let (primary, path, now) = (Arc::clone(&self.surveyor.primary), self.surveyor.topology.path(), Instant::now());
         let mut state = primary.survey().state();
-        if self.strict.is_none() && state.is_alone(&primary, path, connection, now) {
+        if !self.demand.is_strict && state.is_alone(&primary, path, connection, now) {
             return Ok(ReplicaAcks::Counted { replicas: 0, holding: 0, most: 0, fresh: true });
         }
         let rounds = state.rounds(path);
@@ -148,7 +165,7 @@ impl<'a> Poll<'a> {
             }
             Some(_) => {}
         }
-        if self.strict.is_none() {
+        if !self.demand.is_strict {
             return Ok(self.count_in_service(&mut state, now));
         }
         match self.count_strictly(&state).map_err(|fault| fault.into_error(self.store, self.lock.key())) {
@@ -157,13 +174,22 @@ impl<'a> Poll<'a> {
         }
     }
 
-    fn count_in_service(&self, state: &mut State, now: Instant) -> ReplicaAcks {
+    fn count_in_service(&mut self, state: &mut State, now: Instant) -> ReplicaAcks {
         let primary = &self.surveyor.primary;
+        if let (Way::Shortcut(readings, _), Some(Ok(report))) =
+            (&mut self.way, &state.rounds(self.surveyor.topology.path()).report)
+        {
+            readings.record_primary(report);
+            self.acks = self.acks.max(readings.holding());
+        }
         let count = state.count(primary, now);
         let holding = self.acks.max(self.offset.map_or(0, |offset| state.roster.holding(offset)));
         let (replicas, holding) = if count.is_blocked { (count.in_service.max(1), 0) } else { (count.in_service, holding) };
         if holding >= self.demand.needed(replicas) {
             state.has_warned = false;
+            if matches!(self.way, Way::Shortcut(..)) {
+                state.shortcut.record_hit();
+            }
         } else if now >= self.begun + WARNING && !count.is_unsettled && !std::mem::replace(&mut state.has_warned, true) {
             let (server, why) = (&primary.connector().target, state.awaited(now));
             let remedy = "repair or stop them, or set quorum = \"off\" in [lock]";
@@ -177,14 +203,14 @@ impl<'a> Poll<'a> {
         let rounds = state.rounds(self.surveyor.topology.path());
         let nodes = rounds.nodes.as_ref().filter(|(_, asked)| self.is_recent(*asked)).map(|(nodes, _)| nodes.as_str());
         let set = self.replica_set(state);
-        let Some((Strict { readings, .. }, report)) = self.strict.as_deref_mut().zip(rounds.report.as_ref()) else {
+        let (Way::Strict(readings, _), Some(report)) = (&mut self.way, &rounds.report) else {
             return Ok(ReplicaAcks::Unknown);
         };
         let primary = report.as_ref().map_err(Clone::clone)?;
         readings.record_primary(primary);
         let Some(set) = set.transpose()?.filter(|set| set.decides(self.begun)) else { return Ok(ReplicaAcks::Unknown) };
         // The set may have changed since the replicas were asked.
-        readings.retain(&set);
+        readings.retain(&set.replicas);
         let (holding, is_primary) = (readings.holding(), |address: &_| readings.leads_to_primary(address, &primary.id));
         let replicas = set.source.count(set.replicas.len(), primary.following(), nodes, is_primary).max(holding);
         Ok(ReplicaAcks::Counted { replicas, holding, most: set.most.max(replicas), fresh: set.asked >= self.begun })
@@ -205,7 +231,9 @@ impl<'a> Poll<'a> {
     /// Asks the replicas of a strict lock, and returns their set.
     fn read_replicas(&mut self, now: Instant) -> Option<ReplicaSet> {
         let set = self.present_set()?.ok()?;
-        self.strict.as_mut()?.readings.ask(&set, now);
+        if let Way::Strict(readings, _) = &mut self.way {
+            readings.ask(&set.replicas, now);
+        }
         Some(set)
     }
 
@@ -213,8 +241,9 @@ impl<'a> Poll<'a> {
         let now = Instant::now();
         let set = self.read_replicas(now);
         let is_outdated = |set: &ReplicaSet| set.is_due(now) || set.asked < self.begun && now > self.begun + LATE;
-        let doubts =
-            doubtful || set.as_ref().is_none_or(is_outdated) || self.strict.as_ref().is_some_and(|it| it.readings.has_failure());
+        let doubts = doubtful
+            || set.as_ref().is_none_or(is_outdated)
+            || matches!(&self.way, Way::Strict(readings, _) if readings.has_failure());
         if doubts {
             self.surveyor.doubt_list(now);
         }
@@ -230,17 +259,57 @@ impl<'a> Poll<'a> {
         }
     }
 
+    /// The replicas to read, if a lock with a new token takes the shortcut. Only open connections are used, so it never waits for one.
+    fn begin_shortcut(&self) -> Option<Arc<[Arc<Server>]>> {
+        let Surveyor { topology, primary, timeout } = &self.surveyor;
+        let (mut state, path, now) = (primary.survey().state(), topology.path(), Instant::now());
+        state.shortcut.is_usual = false;
+        if !(state.shortcut.is_open(primary.survey().has_several_polls(), now) && state.roster.is_whole()) {
+            return None;
+        }
+        let replicas = self.replica_set(&state)?.ok().map(|set| set.replicas).filter(|replicas| !replicas.is_empty())?;
+        state.shortcut.is_usual = replicas.iter().all(|replica| replica.open(path).is_some());
+        if state.shortcut.is_usual {
+            return Some(replicas);
+        }
+        if state.shortcut.begin_connecting(now) {
+            drop(state);
+            for replica in replicas.iter().map(Arc::clone) {
+                let deadline = after(now, *timeout);
+                path.spawn_for_all(topology.home(), async move { drop(replica.connect(path, deadline).await) });
+            }
+        }
+        None
+    }
+
     /// Waits until anything is known that was not before.
     async fn changed(&mut self) {
         // The sender lasts as long as the primary, which this poll keeps.
         let surveyed = self.changes.changed();
-        let Some(Strict { readings, map_changes }) = self.strict.as_deref_mut() else { return drop(surveyed.await) };
-        tokio::select! {
-            () = readings.next() => return,
-            _ = surveyed => {}
-            () = Topology::changed(map_changes) => {}
+        match &mut self.way {
+            Way::Rounds => drop(surveyed.await),
+            Way::Shortcut(readings, _) => tokio::select! {
+                () = readings.next() => {}
+                _ = surveyed => {}
+            },
+            Way::Strict(readings, map_changes) => {
+                tokio::select! {
+                    () = readings.next() => return,
+                    _ = surveyed => {}
+                    () = Topology::changed(map_changes) => {}
+                }
+                self.read_replicas(Instant::now());
+            }
         }
-        self.read_replicas(Instant::now());
+    }
+
+    /// Whether the caller has to hear of this count, so that it asks again.
+    fn is_news(&self, acks: ReplicaAcks) -> bool {
+        match &self.way {
+            Way::Shortcut(readings, _) if readings.awaits_answer() => false,
+            Way::Strict(..) if acks != ReplicaAcks::Unknown => true,
+            _ => !self.awaits_round(),
+        }
     }
 
     fn is_enough(&self, acks: ReplicaAcks) -> bool {
@@ -250,31 +319,59 @@ impl<'a> Poll<'a> {
 
 impl ReplicaPoll for Poll<'_> {
     fn token_is_new(&mut self) {
-        if let Some(strict) = &mut self.strict {
-            strict.readings.token_is_new = true;
+        let is_plain = self.lock.form() == LockType::Plain && self.redirected_to.is_none();
+        if !self.demand.is_strict
+            && is_plain
+            && let Some(replicas) = self.begin_shortcut()
+        {
+            self.way = Way::Shortcut(Box::new(Readings::new(&self.surveyor, self.lock, self.token, self.ends)), Some(replicas));
+        }
+        if let Way::Shortcut(readings, _) | Way::Strict(readings, _) = &mut self.way {
+            readings.token_is_new = true;
         }
     }
 
     fn ask(&mut self, doubtful: bool) {
         let Some(connection) = self.connection() else { return };
-        if self.strict.is_some() {
-            self.ask_strictly(connection, doubtful);
-        } else if !self.awaits_round() {
+        let (survey, path) = (self.surveyor.primary.survey(), self.surveyor.topology.path());
+        match &mut self.way {
+            Way::Rounds => {}
+            Way::Strict(..) => return self.ask_strictly(connection, doubtful),
+            Way::Shortcut(readings, replicas) => {
+                if let Some(replicas) = replicas.take() {
+                    readings.ask(&replicas, Instant::now());
+                    let has_statement = self.statement(survey.state().rounds(path), connection).is_some();
+                    if !has_statement && !self.awaits_round() {
+                        self.awaited = self.surveyor.request_statement(false);
+                    }
+                    return;
+                }
+                survey.state().shortcut.record_miss(Instant::now());
+                self.way = Way::Rounds;
+            }
+        }
+        if !self.awaits_round() {
             self.awaited = self.surveyor.request_round(Some(self.demand), Some(self.lock));
         }
     }
 
     fn only_waits(&self) -> bool {
-        let Some(Strict { readings, .. }) = self.strict.as_deref() else { return self.awaits_round() };
-        (readings.awaits_answer() || self.awaits_round())
-            && readings.is_settled()
-            && matches!(self.present_set(), Some(Ok(set)) if set.decides(self.begun))
+        match &self.way {
+            Way::Rounds => self.awaits_round(),
+            // The replicas may be silent only towards this client.
+            Way::Shortcut(..) => false,
+            Way::Strict(readings, _) => {
+                (readings.awaits_answer() || self.awaits_round())
+                    && readings.is_settled()
+                    && matches!(self.present_set(), Some(Ok(set)) if set.decides(self.begun))
+            }
+        }
     }
 
     fn prepared_at(&self) -> Option<Instant> {
         let (primary, now) = (&self.surveyor.primary, Instant::now());
         let state = primary.survey().state();
-        if let Some(Strict { readings, .. }) = self.strict.as_deref() {
+        if let Way::Strict(readings, _) = &self.way {
             let is_listing = self.replica_set(&state).is_none_or(|set| set.is_ok_and(|set| !set.decides(self.begun)));
             return if is_listing && now < after(self.begun, self.surveyor.timeout) {
                 Some(now)
@@ -294,13 +391,17 @@ impl ReplicaPoll for Poll<'_> {
                 let acks = self.count()?;
                 if self.is_enough(acks) {
                     let Some(primary) = self.redirected_to.take() else { return Ok(acks) };
-                    *self = Self::at(Surveyor { primary, ..self.surveyor.clone() }, self.store, self.lock, self.demand);
+                    *self = Self::at(
+                        Surveyor { primary, ..self.surveyor.clone() },
+                        self.store,
+                        self.lock,
+                        (self.token, self.ends),
+                        self.demand,
+                    );
                     self.ask(false);
                     continue;
                 }
-                // A replica that has not shown the lock is asked again without waiting for a round.
-                let has_reading = self.strict.is_some() && acks != ReplicaAcks::Unknown;
-                if acks == ReplicaAcks::Moved || has_changed && (has_reading || !self.awaits_round()) {
+                if acks == ReplicaAcks::Moved || has_changed && self.is_news(acks) {
                     return Ok(acks);
                 }
                 self.changed().await;
@@ -311,6 +412,6 @@ impl ReplicaPoll for Poll<'_> {
     }
 
     fn lease_seen(&self, needed: usize) -> Option<RangeInclusive<Instant>> {
-        self.strict.as_ref()?.readings.lease_seen(needed)
+        if let Way::Strict(readings, _) = &self.way { readings.lease_seen(needed) } else { None }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a lock of kind quorum on each replica, which also shows how long the replica keeps it by its own clock.
+//! Reads a plain lock on each replica, which also shows how long the replica keeps it by its own clock.
 //!
 //! A new token proves itself, because a replica can have it only from the primary. For any later request, the replica also says where it
 //! stands in which stream of writes. Each replica has a connection that stays open; in a cluster, one that allows reads from a replica.
@@ -15,7 +15,6 @@ use redis::{Pipeline, Value};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::replica_set::ReplicaSet;
 use super::replication::Replication;
 use super::survey::Surveyor;
 use crate::clock::after;
@@ -112,14 +111,14 @@ impl<'a> Readings<'a> {
     }
 
     /// Forgets the servers that are no replicas any more.
-    pub(super) fn retain(&mut self, set: &ReplicaSet) {
-        self.replicas.retain(|reading| set.replicas.iter().any(|server| Arc::ptr_eq(server, &reading.server)));
+    pub(super) fn retain(&mut self, replicas: &[Arc<Server>]) {
+        self.replicas.retain(|reading| replicas.iter().any(|server| Arc::ptr_eq(server, &reading.server)));
     }
 
     /// Asks the replicas that have not shown the lock, and are not being asked.
-    pub(super) fn ask(&mut self, set: &ReplicaSet, now: Instant) {
-        self.retain(set);
-        for server in set.replicas.iter() {
+    pub(super) fn ask(&mut self, replicas: &[Arc<Server>], now: Instant) {
+        self.retain(replicas);
+        for server in replicas {
             let first = match self.state_of(server) {
                 Some(State::Opening { .. } | State::Asked) => continue,
                 Some(State::Answered(shown)) if self.may_hold(shown) => continue,

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::replica_set::{DUE, ReplicaList, ReplicaServers};
 use super::replication::{Follower, Replication};
 use super::roster::{Count, MOST_AGE, PATIENCE, RECENTLY_LEFT, REST, Roster, Shown};
+use super::shortcut::Shortcut;
 use super::{Topology, has_hung_up};
 use crate::names::LockKeys;
 use crate::store::address::Endpoint;
@@ -46,6 +47,7 @@ pub(super) struct State {
     /// Which replicas count for ordinary locks, and which for those of kind quorum outside a cluster.
     pub(super) roster: Roster,
     pub(super) list: ReplicaList,
+    pub(super) shortcut: Shortcut,
     /// When the statement that the roster has was asked for.
     stated_at: Option<Instant>,
     replicas: ReplicaServers,
@@ -153,6 +155,11 @@ impl Survey {
     pub(super) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
+
+    /// Whether more than one poll is in progress.
+    pub(super) fn has_several_polls(&self) -> bool {
+        self.changed.receiver_count() > 1
+    }
 }
 
 impl Rounds {
@@ -208,14 +215,15 @@ impl State {
 
     /// Whether a request over this connection should be accompanied by a round, which would otherwise have to follow it.
     pub(super) fn is_due(&self, primary: &Server, path: Path, connection: u64, is_strict: bool, now: Instant) -> bool {
-        let rounds = self.rounds(path);
+        // A lock that is read on the replicas needs no other round.
+        let (rounds, is_read) = (self.rounds(path), is_strict || self.shortcut.is_usual && path != Path::Renewals);
         let is_stale = match rounds.said.filter(|said| said.connection == connection) {
             Some(Statement { role: Role::Untold, .. }) => return false,
             // The other half of the time is for the request.
-            Some(said) => now > said.asked + if is_strict { MAX_STATEMENT_AGE / 2 } else { DUE },
+            Some(said) => now > said.asked + if is_read { MAX_STATEMENT_AGE / 2 } else { DUE },
             None => true,
         };
-        is_stale && !rounds.has_task && (is_strict || rounds.said.is_none() || self.count(primary, now).in_service == 0)
+        is_stale && !rounds.has_task && (is_read || rounds.said.is_none() || self.count(primary, now).in_service == 0)
     }
 
     /// Names what locks wait for.
