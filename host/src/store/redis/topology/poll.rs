@@ -18,19 +18,23 @@ use super::Topology;
 use super::readings::Readings;
 use super::replica_set::ReplicaSet;
 use super::roster::REST;
+use super::shortcut::Sighting;
 use super::survey::{Role, Rounds, State, Statement, Surveyor};
 use crate::clock::after;
 use crate::error::{Error, Unavailable};
 use crate::names::{LockKeys, LockType};
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::server::Server;
-use crate::store::{Demand, MAX_STATEMENT_AGE, ReplicaAcks, ReplicaPoll, Reply, Route, Token};
+use crate::store::{Demand, MAX_STATEMENT_AGE, Quorum, ReplicaAcks, ReplicaPoll, Reply, Route, Token};
 
 /// After how long without a confirmation the log names the replicas.
 const WARNING: Duration = Duration::from_secs(1);
 
 /// After how long a lock of kind quorum doubts a set of replicas that is older than its poll.
 const LATE: Duration = Duration::from_millis(20);
+
+/// How often a lock is looked for on the replicas. The first question can overtake a large batch of writes.
+const MOST_SEARCHES: u8 = 2;
 
 /// A poll in progress.
 pub(super) struct Poll<'a> {
@@ -39,7 +43,6 @@ pub(super) struct Poll<'a> {
     store: &'a str,
     lock: &'a LockKeys,
     token: &'a Token,
-    ends: Option<Instant>,
     demand: Demand,
     /// The connection that the request used; `None` at a node that it was redirected to.
     route: Option<Route>,
@@ -59,8 +62,12 @@ pub(super) struct Poll<'a> {
 /// How the replicas show that they have the request.
 enum Way<'a> {
     Rounds,
-    /// These replicas are about to be read, and then are being read. Rounds follow if none shows the lock.
-    Shortcut(Box<Readings<'a>>, Option<Arc<[Arc<Server>]>>),
+    /// Rounds follow if no replica shows the token. The lock that `leads` a search reports how that went.
+    Shortcut {
+        sighting: Option<Sighting>,
+        searches: u8,
+        leads: bool,
+    },
     /// The receiver changes with the map of a cluster, which names the replicas.
     Strict(Box<Readings<'a>>, Option<watch::Receiver<()>>),
 }
@@ -82,17 +89,11 @@ impl<'a> Poll<'a> {
         } else {
             Way::Rounds
         };
-        Self { route: Some(route), redirected_to, way, ..Self::at(surveyor, store, lock, (token, ends), demand) }
+        Self { route: Some(route), redirected_to, way, ..Self::at(surveyor, store, lock, token, demand) }
     }
 
     /// For an ordinary lock, at any connection to this primary.
-    fn at(
-        surveyor: Surveyor,
-        store: &'a str,
-        lock: &'a LockKeys,
-        (token, ends): (&'a Token, Option<Instant>),
-        demand: Demand,
-    ) -> Self {
+    fn at(surveyor: Surveyor, store: &'a str, lock: &'a LockKeys, token: &'a Token, demand: Demand) -> Self {
         let survey = surveyor.primary.survey();
         let (changes, state) = (survey.changes(), survey.state());
         let rounds = state.rounds(surveyor.topology.path());
@@ -106,7 +107,6 @@ impl<'a> Poll<'a> {
             store,
             lock,
             token,
-            ends,
             demand,
             route: None,
             redirected_to: None,
@@ -174,21 +174,15 @@ impl<'a> Poll<'a> {
         }
     }
 
-    fn count_in_service(&mut self, state: &mut State, now: Instant) -> ReplicaAcks {
+    fn count_in_service(&self, state: &mut State, now: Instant) -> ReplicaAcks {
         let primary = &self.surveyor.primary;
-        if let (Way::Shortcut(readings, _), Some(Ok(report))) =
-            (&mut self.way, &state.rounds(self.surveyor.topology.path()).report)
-        {
-            readings.record_primary(report);
-            self.acks = self.acks.max(readings.holding());
-        }
         let count = state.count(primary, now);
         let holding = self.acks.max(self.offset.map_or(0, |offset| state.roster.holding(offset)));
         let (replicas, holding) = if count.is_blocked { (count.in_service.max(1), 0) } else { (count.in_service, holding) };
         if holding >= self.demand.needed(replicas) {
             state.has_warned = false;
-            if matches!(self.way, Way::Shortcut(..)) {
-                state.shortcut.record_hit();
+            if matches!(self.way, Way::Shortcut { leads: true, .. }) {
+                state.shortcut.record(true, now);
             }
         } else if now >= self.begun + WARNING && !count.is_unsettled && !std::mem::replace(&mut state.has_warned, true) {
             let (server, why) = (&primary.connector().target, state.awaited(now));
@@ -202,7 +196,7 @@ impl<'a> Poll<'a> {
     fn count_strictly(&mut self, state: &State) -> Result<ReplicaAcks, RequestError> {
         let rounds = state.rounds(self.surveyor.topology.path());
         let nodes = rounds.nodes.as_ref().filter(|(_, asked)| self.is_recent(*asked)).map(|(nodes, _)| nodes.as_str());
-        let set = self.replica_set(state);
+        let set = state.replica_set(&self.surveyor.topology, self.lock);
         let (Way::Strict(readings, _), Some(report)) = (&mut self.way, &rounds.report) else {
             return Ok(ReplicaAcks::Unknown);
         };
@@ -216,16 +210,8 @@ impl<'a> Poll<'a> {
         Ok(ReplicaAcks::Counted { replicas, holding, most: set.most.max(replicas), fresh: set.asked >= self.begun })
     }
 
-    /// The replicas that a strict lock reckons with, if they are known, or why they are not.
-    fn replica_set(&self, state: &State) -> Option<Result<ReplicaSet, RequestError>> {
-        match &self.surveyor.topology {
-            Topology::One(_) => state.list.replica_set(),
-            Topology::Many(cluster) => cluster.replica_set(self.lock.key()).map(Ok),
-        }
-    }
-
     fn present_set(&self) -> Option<Result<ReplicaSet, RequestError>> {
-        self.replica_set(&self.surveyor.primary.survey().state())
+        self.surveyor.primary.survey().state().replica_set(&self.surveyor.topology, self.lock)
     }
 
     /// Asks the replicas of a strict lock, and returns their set.
@@ -259,27 +245,26 @@ impl<'a> Poll<'a> {
         }
     }
 
-    /// The replicas to read, if a lock with a new token takes the shortcut. Only open connections are used, so it never waits for one.
-    fn begin_shortcut(&self) -> Option<Arc<[Arc<Server>]>> {
-        let Surveyor { topology, primary, timeout } = &self.surveyor;
-        let (mut state, path, now) = (primary.survey().state(), topology.path(), Instant::now());
-        state.shortcut.is_usual = false;
-        if !(state.shortcut.is_open(primary.survey().has_several_polls(), now) && state.roster.is_whole()) {
-            return None;
-        }
-        let replicas = self.replica_set(&state)?.ok().map(|set| set.replicas).filter(|replicas| !replicas.is_empty())?;
-        state.shortcut.is_usual = replicas.iter().all(|replica| replica.open(path).is_some());
-        if state.shortcut.is_usual {
-            return Some(replicas);
-        }
-        if state.shortcut.begin_connecting(now) {
-            drop(state);
-            for replica in replicas.iter().map(Arc::clone) {
-                let deadline = after(now, *timeout);
-                path.spawn_for_all(topology.home(), async move { drop(replica.connect(path, deadline).await) });
+    /// Looks for the token on the replicas, unless it is time for a round.
+    fn takes_shortcut(&mut self, connection: u64) -> bool {
+        let Way::Shortcut { sighting, searches, leads } = &mut self.way else { return false };
+        let (survey, has_missed) = (self.surveyor.primary.survey(), self.acks == 0);
+        // A search that is still open has found the replicas silent, maybe only towards this client.
+        let may_search = has_missed && sighting.is_none() && *searches < MOST_SEARCHES;
+        *sighting = if may_search { self.surveyor.look_for(self.lock, self.token) } else { None };
+        let Some(sighting) = sighting else {
+            if has_missed && *leads {
+                survey.state().shortcut.record(false, Instant::now());
             }
+            self.way = Way::Rounds;
+            return false;
+        };
+        (*searches, *leads) = (*searches + 1, *leads || sighting.is_first());
+        let has_statement = self.statement(survey.state().rounds(self.surveyor.topology.path()), connection).is_some();
+        if !has_statement && !self.awaits_round() {
+            self.awaited = self.surveyor.request_statement(false);
         }
-        None
+        true
     }
 
     /// Waits until anything is known that was not before.
@@ -288,10 +273,13 @@ impl<'a> Poll<'a> {
         let surveyed = self.changes.changed();
         match &mut self.way {
             Way::Rounds => drop(surveyed.await),
-            Way::Shortcut(readings, _) => tokio::select! {
-                () = readings.next() => {}
-                _ = surveyed => {}
-            },
+            Way::Shortcut { sighting, .. } => {
+                let Some(open) = sighting else { return drop(surveyed.await) };
+                tokio::select! {
+                    is_shown = open.is_shown() => (*sighting, self.acks) = (None, self.acks.max(is_shown.into())),
+                    _ = surveyed => {}
+                }
+            }
             Way::Strict(readings, map_changes) => {
                 tokio::select! {
                     () = readings.next() => return,
@@ -306,7 +294,8 @@ impl<'a> Poll<'a> {
     /// Whether the caller has to hear of this count, so that it asks again.
     fn is_news(&self, acks: ReplicaAcks) -> bool {
         match &self.way {
-            Way::Shortcut(readings, _) if readings.awaits_answer() => false,
+            Way::Shortcut { sighting: Some(_), .. } => false,
+            Way::Shortcut { .. } if self.acks == 0 => true,
             Way::Strict(..) if acks != ReplicaAcks::Unknown => true,
             _ => !self.awaits_round(),
         }
@@ -320,37 +309,20 @@ impl<'a> Poll<'a> {
 impl ReplicaPoll for Poll<'_> {
     fn token_is_new(&mut self) {
         let is_plain = self.lock.form() == LockType::Plain && self.redirected_to.is_none();
-        if !self.demand.is_strict
-            && is_plain
-            && let Some(replicas) = self.begin_shortcut()
-        {
-            self.way = Way::Shortcut(Box::new(Readings::new(&self.surveyor, self.lock, self.token, self.ends)), Some(replicas));
-        }
-        if let Way::Shortcut(readings, _) | Way::Strict(readings, _) = &mut self.way {
-            readings.token_is_new = true;
+        match &mut self.way {
+            Way::Strict(readings, _) => readings.token_is_new = true,
+            way if is_plain && self.demand.quorum == Quorum::One => {
+                *way = Way::Shortcut { sighting: None, searches: 0, leads: false }
+            }
+            _ => {}
         }
     }
 
     fn ask(&mut self, doubtful: bool) {
         let Some(connection) = self.connection() else { return };
-        let (survey, path) = (self.surveyor.primary.survey(), self.surveyor.topology.path());
-        match &mut self.way {
-            Way::Rounds => {}
-            Way::Strict(..) => return self.ask_strictly(connection, doubtful),
-            Way::Shortcut(readings, replicas) => {
-                if let Some(replicas) = replicas.take() {
-                    readings.ask(&replicas, Instant::now());
-                    let has_statement = self.statement(survey.state().rounds(path), connection).is_some();
-                    if !has_statement && !self.awaits_round() {
-                        self.awaited = self.surveyor.request_statement(false);
-                    }
-                    return;
-                }
-                survey.state().shortcut.record_miss(Instant::now());
-                self.way = Way::Rounds;
-            }
-        }
-        if !self.awaits_round() {
+        if self.demand.is_strict {
+            self.ask_strictly(connection, doubtful);
+        } else if !self.takes_shortcut(connection) && !self.awaits_round() {
             self.awaited = self.surveyor.request_round(Some(self.demand), Some(self.lock));
         }
     }
@@ -358,8 +330,7 @@ impl ReplicaPoll for Poll<'_> {
     fn only_waits(&self) -> bool {
         match &self.way {
             Way::Rounds => self.awaits_round(),
-            // The replicas may be silent only towards this client.
-            Way::Shortcut(..) => false,
+            Way::Shortcut { .. } => false,
             Way::Strict(readings, _) => {
                 (readings.awaits_answer() || self.awaits_round())
                     && readings.is_settled()
@@ -372,7 +343,9 @@ impl ReplicaPoll for Poll<'_> {
         let (primary, now) = (&self.surveyor.primary, Instant::now());
         let state = primary.survey().state();
         if let Way::Strict(readings, _) = &self.way {
-            let is_listing = self.replica_set(&state).is_none_or(|set| set.is_ok_and(|set| !set.decides(self.begun)));
+            let is_listing = state
+                .replica_set(&self.surveyor.topology, self.lock)
+                .is_none_or(|set| set.is_ok_and(|set| !set.decides(self.begun)));
             return if is_listing && now < after(self.begun, self.surveyor.timeout) {
                 Some(now)
             } else {
@@ -391,13 +364,8 @@ impl ReplicaPoll for Poll<'_> {
                 let acks = self.count()?;
                 if self.is_enough(acks) {
                     let Some(primary) = self.redirected_to.take() else { return Ok(acks) };
-                    *self = Self::at(
-                        Surveyor { primary, ..self.surveyor.clone() },
-                        self.store,
-                        self.lock,
-                        (self.token, self.ends),
-                        self.demand,
-                    );
+                    *self =
+                        Self::at(Surveyor { primary, ..self.surveyor.clone() }, self.store, self.lock, self.token, self.demand);
                     self.ask(false);
                     continue;
                 }

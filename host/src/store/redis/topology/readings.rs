@@ -1,4 +1,4 @@
-//! Reads a plain lock on each replica, which also shows how long the replica keeps it by its own clock.
+//! Reads a lock of kind quorum on each replica, which also shows how long the replica keeps it by its own clock.
 //!
 //! A new token proves itself, because a replica can have it only from the primary. For any later request, the replica also says where it
 //! stands in which stream of writes. Each replica has a connection that stays open; in a cluster, one that allows reads from a replica.

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::replica_set::{DUE, ReplicaList, ReplicaServers};
+use super::replica_set::{DUE, ReplicaList, ReplicaServers, ReplicaSet};
 use super::replication::{Follower, Replication};
 use super::roster::{Count, MOST_AGE, PATIENCE, RECENTLY_LEFT, REST, Roster, Shown};
 use super::shortcut::Shortcut;
@@ -46,7 +46,7 @@ pub(crate) struct Survey {
 pub(super) struct State {
     /// Which replicas count for ordinary locks, and which for those of kind quorum outside a cluster.
     pub(super) roster: Roster,
-    pub(super) list: ReplicaList,
+    list: ReplicaList,
     pub(super) shortcut: Shortcut,
     /// When the statement that the roster has was asked for.
     stated_at: Option<Instant>,
@@ -155,11 +155,6 @@ impl Survey {
     pub(super) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
-
-    /// Whether more than one poll is in progress.
-    pub(super) fn has_several_polls(&self) -> bool {
-        self.changed.receiver_count() > 1
-    }
 }
 
 impl Rounds {
@@ -181,6 +176,14 @@ impl State {
 
     fn can_wait(&self, now: Instant) -> bool {
         self.wait_denied_at.is_none_or(|denied| now >= denied + RECENTLY_LEFT)
+    }
+
+    /// The replicas to read a lock on, if they are known, or why they are not.
+    pub(super) fn replica_set(&self, topology: &Topology, lock: &LockKeys) -> Option<Result<ReplicaSet, RequestError>> {
+        match topology {
+            Topology::One(_) => self.list.replica_set(),
+            Topology::Many(cluster) => cluster.replica_set(lock.key()).map(Ok),
+        }
     }
 
     /// The replicas of `primary`, also by what its Sentinels say.

@@ -90,3 +90,26 @@ async fn many_locks_share_a_wait_that_delays_no_cache() {
         () = reads => assert!(calls(&primary, "wait") - before < 100, "each read has waited behind a WAIT"),
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plain_lock_is_read_on_a_replica_and_needs_a_wait_only_if_that_shows_nothing() {
+    let primary = Server::start().unwrap();
+    let (replica, address) = replica_behind_proxy(&primary);
+    let locks = locks(&primary.url()).await;
+    let needs_wait = async || {
+        let before = calls(&primary, "wait");
+        let guard = locks.lock("lock").try_acquire().await.unwrap().unwrap();
+        assert_eq!(holder(&replica), holder(&primary));
+        guard.release().await.unwrap();
+        calls(&primary, "wait") > before
+    };
+    let began = Instant::now();
+    while needs_wait().await {
+        assert!(began.elapsed() < PATIENCE, "every lock needs a WAIT");
+    }
+    // The replica still follows the primary, and is silent only towards this client.
+    address.lose_replies();
+    for _ in 0..10 {
+        assert!(needs_wait().await);
+    }
+}
