@@ -275,10 +275,8 @@ impl<'a> Poll<'a> {
             Way::Rounds => drop(surveyed.await),
             Way::Shortcut { sighting, .. } => {
                 let Some(open) = sighting else { return drop(surveyed.await) };
-                tokio::select! {
-                    is_shown = open.is_shown() => (*sighting, self.acks) = (None, self.acks.max(is_shown.into())),
-                    _ = surveyed => {}
-                }
+                self.acks = self.acks.max(open.is_shown().await.into());
+                *sighting = None;
             }
             Way::Strict(readings, map_changes) => {
                 tokio::select! {
@@ -294,7 +292,6 @@ impl<'a> Poll<'a> {
     /// Whether the caller has to hear of this count, so that it asks again.
     fn is_news(&self, acks: ReplicaAcks) -> bool {
         match &self.way {
-            Way::Shortcut { sighting: Some(_), .. } => false,
             Way::Shortcut { .. } if self.acks == 0 => true,
             Way::Strict(..) if acks != ReplicaAcks::Unknown => true,
             _ => !self.awaits_round(),
@@ -361,6 +358,11 @@ impl ReplicaPoll for Poll<'_> {
         async move {
             let mut has_changed = false;
             loop {
+                // The caller's timer ends a search that gets no answer.
+                while matches!(self.way, Way::Shortcut { sighting: Some(_), .. }) {
+                    self.changed().await;
+                    has_changed = true;
+                }
                 let acks = self.count()?;
                 if self.is_enough(acks) {
                     let Some(primary) = self.redirected_to.take() else { return Ok(acks) };

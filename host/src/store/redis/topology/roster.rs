@@ -248,6 +248,10 @@ impl Roster {
 
     /// Unless the primary `can_wait`, a replica that cannot be asked is of no use.
     pub(super) fn count(&self, can_wait: bool, now: Instant) -> Count {
+        // Nearly every lock finds this state.
+        if can_wait && self.members.iter().all(|member| member.link == Link::Following) {
+            return Count { in_service: distinct(self.members.iter()), ..Count::default() };
+        }
         let standings = self.standings(can_wait, now);
         let has = |wanted: &[Standing]| standings.clone().any(|(_, standing)| wanted.contains(&standing));
         let in_service = standings.clone().filter(|(_, standing)| *standing != Standing::Out);
