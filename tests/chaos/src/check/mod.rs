@@ -9,7 +9,7 @@
 //!
 //! The store *serves* while each primary has its data and answers. That includes moving hash slots, and slow links that
 //! carry 400 to 700 kB/s with a delay of up to 40 ms. If an address moves and the old primary keeps accepting writes, the
-//! next 12 s count as a failover. A primary whose only replica is silent serves caches, and no locks.
+//! next 12 s count as a failover. A primary whose only replica is silent or lags by seconds serves caches, and no locks.
 //!
 //! A run fails if:
 //!

@@ -35,11 +35,10 @@ pub(super) fn move_address(servers: &mut Servers, old: OldPrimary, log: &mut Fau
         let span = Span { from, to: now() };
         log.failovers.extend(TAGS.map(|tag| Failover { tag: tag.to_owned(), span, by_operator: true }));
     }
-    // Each lock waits for the only replica.
+    // Each lock waits for the only replica. A delay holds up each chunk in turn, so that replica soon lags by seconds.
     log.next_phase(match old {
-        OldPrimary::FallsBehind => Service::Unreplicated,
-        OldPrimary::Follows(delay) if !delay.is_zero() => Service::Slow,
-        OldPrimary::Follows(_) | OldPrimary::StaysPrimary => Service::Prompt,
+        OldPrimary::StaysPrimary | OldPrimary::Follows(Duration::ZERO) => Service::Prompt,
+        OldPrimary::Follows(_) | OldPrimary::FallsBehind => Service::Unreplicated,
     });
     Ok(())
 }
