@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | acknowledges the primary's writes, or has done so and hangs | yes, until the Sentinels or the cluster give it up |
 //! | receives or loads a full copy | no |
-//! | has left, and its port is closed or it has restarted | no |
+//! | has left or hangs, and its port is closed; has left and restarted | no |
 //! | has left, and is silent or still has the data | yes, until it is given up, or else for a minute |
 //! | has left, and cannot be asked from here | for as long as it takes to check the address of the store |
 //! | has left, and continues the primary's stream under a new name | it is a *successor*, and the primary grants nothing |
@@ -359,6 +359,8 @@ impl Member {
             (Link::Copying, _) | (Link::Joining, Some(Shown::Unfit)) => Standing::Out,
             // An address that has never led to the replica tells nothing about it.
             (Link::Absent, Some(Shown::Closed | Shown::Unfit)) if self.is_listed || self.was_reached => Standing::Out,
+            // The primary never sees the end of a connection that has stalled.
+            (Link::Hanging, Some(Shown::Closed)) if self.was_reached => Standing::Out,
             (_, Some(Shown::Successor)) => Standing::Successor,
             (Link::Hanging | Link::Absent, _) if is_given_up => Standing::Out,
             // The primary passes no writes on before the first acknowledgement, so locks need more time.

@@ -132,6 +132,15 @@ fn replica_without_offsets_is_in_service_once_it_has_confirmed() {
 }
 
 #[test]
+fn hanging_replica_is_out_once_the_port_at_which_it_answered_is_closed() {
+    let hanging = [Follower { hangs: true, ..following(1) }];
+    for (before, in_service) in [(Shown::Replica(7), 0), (Shown::Closed, 1)] {
+        let mut scene = Scene::new(&[following(1)], before);
+        assert_eq!(scene.primary_names(&hanging).replicas_show(Shown::Closed).in_service(), in_service, "{before:?}");
+    }
+}
+
+#[test]
 fn silent_replica_is_in_service_until_it_is_given_up() {
     let hanging = Follower { hangs: true, ..following(1) };
     let mut scene = Scene::new(&[following(1)], Shown::Silent);
