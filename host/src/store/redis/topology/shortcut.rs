@@ -4,6 +4,7 @@
 //! one exchange. Concurrent locks share that exchange. It uses only open connections, and `WAIT` follows if no replica shows the token.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -31,7 +32,8 @@ pub(super) struct Shortcut {
     shown: Weak<watch::Sender<Vec<bool>>>,
     misses: u8,
     missed_at: Option<Instant>,
-    connected_at: Option<Instant>,
+    /// When it last tried to open the connections that it lacks, and the pause after that.
+    connecting: Option<(Instant, Duration)>,
     /// Whether the last lock that could take the shortcut has done so.
     pub(super) is_usual: bool,
 }
@@ -45,6 +47,17 @@ pub(super) struct Sighting {
 impl Shortcut {
     fn is_open(&self, now: Instant) -> bool {
         self.misses < MOST_MISSES || self.missed_at.is_none_or(|missed| now >= missed + MOST_AGE)
+    }
+
+    /// Whether to open connections now. That may never be possible, so the pauses double.
+    fn begin_connecting(&mut self, now: Instant) -> bool {
+        let pause = match self.connecting {
+            None => MOST_AGE,
+            Some((last, pause)) if now >= last + pause => RECENTLY_LEFT.min(pause * 2),
+            Some(_) => return false,
+        };
+        self.connecting = Some((now, pause));
+        true
     }
 
     /// Records whether the first lock of a search was shown in time.
@@ -95,7 +108,7 @@ impl Surveyor {
         Some(Sighting { shown: shown.subscribe(), index })
     }
 
-    /// The connections to all replicas, or else the replicas to connect to. That may never be possible, so it is rarely tried.
+    /// The connections to all replicas, or else the replicas to connect to.
     fn open_replicas(&self, lock: &LockKeys, state: &mut State) -> Result<Vec<Arc<OpenConnection>>, Vec<Arc<Server>>> {
         let now = Instant::now();
         let set = state.replica_set(&self.topology, lock).and_then(Result::ok);
@@ -107,13 +120,9 @@ impl Surveyor {
             live.identity().is_replica && primary.is_some_and(|primary| primary.identity().is_another_process(live.identity()))
         };
         let open: Option<_> = replicas.iter().map(|replica| replica.open(self.topology.path()).filter(is_replica)).collect();
-        open.ok_or_else(|| {
-            if state.shortcut.connected_at.is_some_and(|last| now < last + RECENTLY_LEFT) {
-                return Vec::new();
-            }
-            state.shortcut.connected_at = Some(now);
-            replicas.to_vec()
-        })
+        let open = open.ok_or_else(|| if state.shortcut.begin_connecting(now) { replicas.to_vec() } else { Vec::new() })?;
+        state.shortcut.connecting = None;
+        Ok(open)
     }
 
     async fn search(self, replicas: Vec<Arc<OpenConnection>>, shown: Arc<watch::Sender<Vec<bool>>>) {
@@ -143,6 +152,13 @@ impl Surveyor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shortcut_connects_ever_more_rarely() {
+        let (mut shortcut, now) = (Shortcut::default(), Instant::now());
+        let attempts: Vec<_> = (0..200).filter(|second| shortcut.begin_connecting(now + Duration::from_secs(*second))).collect();
+        assert_eq!(attempts, [0, 1, 3, 7, 15, 31, 63, 123, 183]);
+    }
 
     #[test]
     fn shortcut_closes_for_a_while_after_misses_in_a_row() {
