@@ -144,7 +144,8 @@ const MIN_PLACE_TTL: Duration = Duration::from_secs(3);
 pub(super) const LATE_POLL_MARGIN: Duration = Duration::from_millis(500);
 
 /// The remedy for a type of lock that cannot be of kind quorum.
-pub(super) const INSTEAD_OF_KIND_QUORUM: &str = "set `quorum` in [lock] for more replicas, and use kind simple";
+pub(super) const INSTEAD_OF_KIND_QUORUM: &str =
+    "ask for more replicas by --quorum=majority or by `quorum` in [lock], and use kind simple";
 
 impl ValidatedOptions {
     /// Checks options.

@@ -256,6 +256,9 @@ impl HeldState {
         let time = ConfirmTime::of_renewal(waiter, lease.lag, lease.ends(), Instant::now());
         let tenant = self.owner.label();
         let target = ConfirmTarget { tenant, store, lock: &self.lock, demand: self.demand, route, token_is_new: false };
+        if let Some(failures) = &mut self.state().renewal_failures {
+            failures.awaits_replicas = true;
+        }
         let confirmed = confirm(target, &self.token, ends, time).await;
         let mut state = self.state();
         state.tries_shared_path = !matches!(confirmed, Ok(Some(_))) && !state.tries_shared_path;

@@ -65,12 +65,14 @@ pub(in crate::lock) struct RenewalFailures {
     began: Instant,
     /// The last error; `None` while there is no answer.
     error: Option<Error>,
+    /// Whether the primary has answered, so that only its replicas have not.
+    pub(super) awaits_replicas: bool,
 }
 
 impl RenewalFailures {
     /// Starts when a renewal is sent at `now`. It counts as failed until it is answered.
     pub(in crate::lock) fn begin(now: Instant) -> Self {
-        Self { since: SystemTime::now(), began: now, error: None }
+        Self { since: SystemTime::now(), began: now, error: None, awaits_replicas: false }
     }
 
     /// Records that a renewal has failed.
@@ -88,6 +90,7 @@ impl fmt::Display for RenewalFailures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let since = TimeOfDay(self.since);
         match &self.error {
+            None if self.awaits_replicas => write!(f, "too few replicas of the store have confirmed a renewal since {since}"),
             None => write!(f, "store has not answered since {since}"),
             Some(Error::Unavailable(Unavailable { why, .. })) => match why {
                 UnavailableReason::Unreachable(why) => write!(f, "store unreachable since {since} ({why})"),
@@ -117,7 +120,8 @@ mod tests {
     fn told(reason: LossReason, error: Option<UnavailableReason>) -> String {
         let since = UNIX_EPOCH + Duration::from_secs(20_000 * 86_400 + 14 * 3600 + 2 * 60 + 7);
         let error = error.map(|why| Unavailable { store: "redis://host".into(), why }.into());
-        LossReport::new(reason, Some(&RenewalFailures { since, began: Instant::now(), error }), false).to_string()
+        LossReport::new(reason, Some(&RenewalFailures { since, began: Instant::now(), error, awaits_replicas: false }), false)
+            .to_string()
     }
 
     #[test]

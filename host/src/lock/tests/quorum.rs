@@ -199,3 +199,13 @@ async fn redirected_request_is_confirmed_by_the_replicas_of_that_server() {
     let (adopted, ()) = tokio::join!(lock.adopt(&token), moves(Op::Adopt));
     assert!(adopted.unwrap().held().await.unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn renewal_that_waits_for_replicas_does_not_blame_the_primary() {
+    let (store, lock) = setup(of_two(2));
+    let guard = lock.lease(9 * SECOND).renew(true).acquire().await.unwrap();
+    store.faults.fleet.as_ref().unwrap().say(of_two(0));
+    sleep(4 * SECOND).await;
+    let told = guard.renewal_failure().unwrap();
+    assert!(told.starts_with("too few replicas of the store have confirmed a renewal since "), "{told}");
+}
