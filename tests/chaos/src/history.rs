@@ -258,7 +258,7 @@ pub struct Outage {
 pub enum Service {
     /// It may not serve them at all.
     Failing,
-    /// Each primary has its data and answers at once, but its only replica is silent, so it grants and renews no lock.
+    /// Each primary has its data and answers at once, but its only replica is silent or lags by seconds, so no lock is promised.
     Unreplicated,
     /// Each primary has its data and answers, but an answer can take longer than the time limit of a request.
     Slow,
