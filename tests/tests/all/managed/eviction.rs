@@ -144,6 +144,8 @@ async fn eviction_question_is_sent_with_a_request_and_seldom() {
     let server = Server::start().unwrap();
     let cycle = async |locks: &Locks| locks.lock("lock").try_acquire().await.unwrap().unwrap().release().await.unwrap();
     let (earlier, locks) = (Locks::new(open(&server.url()).await), Locks::new(open(&server.url()).await));
+    // The question about replicas travels at the same time, but in a write of its own.
+    let locks = locks.with_quorum(bellwether::lock::Quorum::Off);
     cycle(&earlier).await;
     let mut connection = server.connection().unwrap();
     let mut reads = || {
