@@ -26,9 +26,14 @@ const FORGETTING: Option<(&str, &str)> = Some((
     "since 7.2 a node that forgets another has all nodes forget it",
 ));
 
+const LOADING: Option<(&str, &str)> = Some((
+    "lock_quorum::ordinary::availability::replica_that_waits_for_its_first_copy_or_loads_it_stops_no_lock",
+    "before 7.0 a server cannot be told to answer more often while it loads",
+));
+
 /// From the oldest to the newest.
 const SERVERS: [Server; 3] = [
-    Server { package: "redis-server", version: "6.2.6", left_out: None },
+    Server { package: "redis-server", version: "6.2.6", left_out: LOADING },
     Server { package: "redis-server", version: "8.8.0", left_out: FORGETTING },
     Server { package: "valkey-server", version: "9.1.0", left_out: FORGETTING },
 ];

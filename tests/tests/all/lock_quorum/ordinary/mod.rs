@@ -52,7 +52,8 @@ fn acknowledging(primary: &Server, options: ServerOptions) -> Server {
     until("the replica to acknowledge a write", || {
         let (acks,): (u64,) =
             redis::pipe().set("followed", 1).ignore().cmd("WAIT").arg(before + 1).arg(50).query(&mut connection)?;
-        Ok((acks > before).then_some(()))
+        // A write before the first replica has the offset 0, for which Valkey counts a replica that still loads its copy.
+        Ok((acks > before && !primary.command::<String>(&["INFO", "replication"])?.contains(",offset=0,")).then_some(()))
     })
     .unwrap();
     replica
