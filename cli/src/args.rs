@@ -6,7 +6,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::output::LogNeeds;
 use crate::settings::{Settings, VARIABLES};
 use crate::{
-    bench, cache, call, check, compile, config, dev, entry, held_locks, inspect, install, lock, new, openapi, push, run, serve,
+    bench, cache, call, check, compile, config, describe, dev, entry, held_locks, inspect, install, lock, new, push, run, serve,
     take, tokens, top, wit,
 };
 
@@ -59,7 +59,7 @@ pub(crate) enum Command {
     Extend(tokens::Extend),
     Release(tokens::Release),
     Inspect(inspect::Options),
-    Openapi(openapi::Options),
+    Openapi(describe::Options),
     Check(check::Options),
     Bench(bench::Options),
     New(new::Options),

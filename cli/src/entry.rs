@@ -223,14 +223,15 @@ pub(crate) async fn get(settings: &Settings, command: &Get) -> Result<u8, Failur
         Err(other) if command.json => {
             output::json(&json!({ "found": true, "diagnostic": value::diagnostic(&other), "due": due }))
         }
-        Err(other) => output::line(&value::diagnostic(&other)),
+        // Its texts are strings of JSON.
+        Err(other) => output::json_text(value::diagnostic(&other)),
     }?;
     Ok(0)
 }
 
 /// Prints a value like [`output::json`], but keeps the order of its keys.
 fn print(value: &Json) -> Result<(), Failure> {
-    output::line(&value.text(stdout().is_terminal()))
+    output::json_text(value.text(stdout().is_terminal()))
 }
 
 /// Performs [`Set`].

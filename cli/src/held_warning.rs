@@ -5,9 +5,10 @@
 use std::sync::{Mutex, PoisonError};
 
 use tracing::Metadata;
-use tracing_appender::non_blocking::NonBlocking;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::{EitherWriter, MutexGuardWriter};
+
+use crate::log_queue::LogQueue;
 
 const STARVATION: &str = "bellwether::runtime::call::starvation";
 
@@ -15,12 +16,12 @@ static HELD: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 /// Where the log writes. It holds only the first warning, so a command that runs for long shows the later ones.
 pub(crate) struct LogWriter {
-    pub(crate) stderr: NonBlocking,
+    pub(crate) stderr: LogQueue,
     pub(crate) holds_warning: bool,
 }
 
 impl MakeWriter<'_> for LogWriter {
-    type Writer = EitherWriter<NonBlocking, MutexGuardWriter<'static, Vec<u8>>>;
+    type Writer = EitherWriter<LogQueue, MutexGuardWriter<'static, Vec<u8>>>;
 
     fn make_writer(&self) -> Self::Writer {
         EitherWriter::A(self.stderr.clone())

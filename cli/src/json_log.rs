@@ -1,28 +1,27 @@
 //! The log as JSON: one flat object on each line, with the ids of its trace.
 
 use std::fmt;
-use std::io::{self, Write as _};
+use std::io;
 use std::sync::OnceLock;
 
+use bellwether::printable;
 use bellwether::runtime::OutputLine;
 use serde_json::{Map, Value};
 use tracing::span::Id;
 use tracing::{Event, Level, Subscriber};
-use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
+use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::fmt::format::{JsonFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields as _, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use crate::log_queue::LogQueue;
 use crate::traces;
 
 type Fields = Map<String, Value>;
 
-/// How many lines of guests can wait for a slow reader. Each has up to 16 KiB of text.
-const WAITING_GUEST_LINES: usize = 4096;
-
 /// Apart from the program's own lines, so that a guest cannot crowd those out.
-static GUEST_LINES: OnceLock<NonBlocking> = OnceLock::new();
+static GUEST_LINES: OnceLock<LogQueue> = OnceLock::new();
 
 /// Formats events. The fields of the spans around an event are among its own.
 pub(crate) struct JsonLines;
@@ -51,8 +50,7 @@ pub(crate) fn note(level: Level, text: &str) -> String {
 
 /// Starts the thread for [`print_guest_line`]. Dropping the result writes what is left.
 pub(crate) fn start_guest_lines() -> WorkerGuard {
-    let thread = NonBlockingBuilder::default().thread_name("bellwether-guests").buffered_lines_limit(WAITING_GUEST_LINES);
-    let (lines, written) = thread.finish(io::stderr());
+    let (lines, written) = LogQueue::start("bellwether-guests", io::stderr());
     GUEST_LINES.get_or_init(|| lines);
     written
 }
@@ -65,8 +63,7 @@ pub(crate) fn print_guest_line(printed: &OutputLine<'_>) {
         ("stream", if printed.is_stderr { "stderr" } else { "stdout" }.into()),
     ]);
     if let Some(lines) = GUEST_LINES.get() {
-        // Only a thread that has ended refuses lines.
-        let _ = lines.clone().write_all(line(Level::INFO, in_trace(fields, None)).as_bytes());
+        lines.push(line(Level::INFO, in_trace(fields, None)).as_bytes());
     }
 }
 
@@ -82,7 +79,7 @@ pub(crate) fn line(level: Level, mut fields: Fields) -> String {
     let _ = SystemTime.format_time(&mut Writer::new(&mut now));
     fields.insert("timestamp".to_owned(), now.into());
     fields.insert("level".to_owned(), level.as_str().into());
-    format!("{}\n", Value::Object(fields))
+    printable::json(format!("{}\n", Value::Object(fields)))
 }
 
 /// Adds the ids of this span, or else those of the current one.

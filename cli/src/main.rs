@@ -7,6 +7,7 @@ use tracing::Instrument as _;
 use crate::args::{Cli, Command};
 use crate::failure::Failure;
 
+mod api;
 mod args;
 mod bench;
 mod cache;
@@ -15,10 +16,13 @@ mod check;
 mod compile;
 mod config;
 mod debugging;
+mod describe;
 mod dev;
 mod encryption;
 mod entry;
 mod failure;
+#[cfg(test)]
+mod fuzz_corpus;
 mod held_locks;
 mod held_warning;
 mod http_cache;
@@ -28,6 +32,7 @@ mod install;
 mod json_log;
 mod listen;
 mod lock;
+mod log_queue;
 mod metrics;
 mod new;
 mod openapi;
@@ -55,13 +60,15 @@ mod tune;
 mod value;
 mod wit;
 mod world;
+mod world_source;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(done) =
-        lock::signal_relay::run_witness().or_else(lock::guardian::run_guardian).or_else(bellwether::runtime::compiler_process)
+    if let Some(done) = lock::signal_relay::run_witness()
+        .or_else(lock::guardian::run_guardian)
+        .or_else(|| bellwether::runtime::compiler_process_with(world_source::try_out))
     {
         return done;
     }
@@ -119,7 +126,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Bench(command) => bench::bench(settings, command).await,
         Command::Check(command) => check::check(settings, command).await,
         Command::Inspect(command) => inspect::inspect(settings, command).await,
-        Command::Openapi(command) => openapi::openapi(settings, command).await,
+        Command::Openapi(command) => describe::openapi(settings, command).await,
         Command::Push(command) => push::push(settings, command).await,
         Command::Compile(command) => compile::compile(settings, command).await,
         Command::Config(command) => config::config(settings, command).await,

@@ -2,14 +2,18 @@
 //!
 //! A thread of its own writes to stderr. If nobody reads that, as when a log collector hangs, locks are still renewed and released.
 
+use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 
+use bellwether::printable;
 use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use tracing::Level;
-use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::fmt::format::JsonFields;
+use tracing::field::Field;
+use tracing_appender::non_blocking::WorkerGuard;
+use tracing_subscriber::field::MakeExt as _;
+use tracing_subscriber::fmt::format::{JsonFields, Writer, debug_fn};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
@@ -17,8 +21,15 @@ use tracing_subscriber::{EnvFilter, Layer as _};
 use crate::failure::{Failure, status};
 use crate::held_warning::{self, LogWriter};
 use crate::json_log::{self, JsonLines};
+use crate::log_queue::LogQueue;
 use crate::settings::Settings;
 use crate::traces::Traces;
+
+/// A longer cell of a table does not widen its column.
+const MAX_COLUMN: usize = 100;
+
+/// The most characters of a message or a field in the log.
+const MAX_FIELD: usize = 16_000;
 
 /// Prints bytes to stdout unchanged.
 ///
@@ -32,12 +43,12 @@ pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     }
 }
 
-/// Prints a line to stdout.
+/// Prints a line to stdout, or several. Hidden characters are escaped.
 ///
 /// # Errors
 /// As [`bytes`].
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
-    bytes(format!("{text}\n").as_bytes())
+    bytes(format!("{}\n", printable::lines(text)).as_bytes())
 }
 
 /// Prints rows to stdout as a table, each on one line.
@@ -45,11 +56,11 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
 /// # Errors
 /// As [`bytes`].
 pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Result<(), Failure> {
-    let rows: Vec<_> = rows.iter().map(|row| row.each_ref().map(|text| cell(text))).collect();
+    let rows: Vec<_> = rows.iter().map(|row| row.each_ref().map(|text| printable::name(text))).collect();
     let mut widths = [0; COLUMNS];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.chars().count().max(*width);
+            *width = Some(cell.chars().count()).filter(|own| *own <= MAX_COLUMN).unwrap_or(0).max(*width);
         }
     }
     let mut text = String::new();
@@ -61,17 +72,20 @@ pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Result<
     bytes(text.as_bytes())
 }
 
-/// A text for one line of a terminal, with its control characters escaped.
-pub(crate) fn cell(text: &str) -> String {
-    printable(text).replace('\n', "\\n")
-}
-
 /// Prints JSON to stdout: on one line, or indented on a terminal.
 ///
 /// # Errors
 /// As [`bytes`].
 pub(crate) fn json(value: &serde_json::Value) -> Result<(), Failure> {
-    if io::stdout().is_terminal() { line(&format!("{value:#}")) } else { line(&value.to_string()) }
+    json_text(if io::stdout().is_terminal() { format!("{value:#}") } else { value.to_string() })
+}
+
+/// Prints JSON that is written already.
+///
+/// # Errors
+/// As [`bytes`].
+pub(crate) fn json_text(json: String) -> Result<(), Failure> {
+    bytes(printable::json(json + "\n").as_bytes())
 }
 
 /// The exit status for an answer of yes or no. With `--json`, this also prints the answer as the only field of an object.
@@ -102,7 +116,7 @@ pub(crate) fn warn(text: &str) {
 
 /// Prints a question, so that the answer is typed on the same line.
 pub(crate) fn ask(question: &str) {
-    print(&printable(question));
+    print(&printable::lines(question));
 }
 
 /// A bar on stderr, if that is a terminal. It disappears when it is dropped.
@@ -119,7 +133,7 @@ pub(crate) fn is_terminal() -> bool {
 }
 
 /// The thread that writes to stderr.
-static STDERR: OnceLock<NonBlocking> = OnceLock::new();
+static STDERR: OnceLock<LogQueue> = OnceLock::new();
 
 static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 
@@ -154,7 +168,7 @@ pub(crate) struct LogNeeds {
 pub(crate) fn init_logging(settings: &Settings, needs: LogNeeds) -> Logging {
     let verbose = settings.verbose;
     FORMAT.get_or_init(|| settings.log_format);
-    let (stderr, written) = NonBlockingBuilder::default().thread_name("bellwether-stderr").finish(io::stderr());
+    let (stderr, written) = LogQueue::start("bellwether-stderr", io::stderr());
     let stderr = STDERR.get_or_init(|| stderr);
     let default = match verbose {
         0 => needs.filter,
@@ -172,7 +186,7 @@ pub(crate) fn init_logging(settings: &Settings, needs: LogNeeds) -> Logging {
         if is_json() {
             log.with_ansi(false).fmt_fields(JsonFields::new()).event_format(JsonLines).boxed()
         } else {
-            log.with_ansi(colours()).with_target(verbose > 1).boxed()
+            log.with_ansi(colours()).fmt_fields(debug_fn(write_field).delimited(" ")).with_target(verbose > 1).boxed()
         }
     };
     let only_log = || tracing_subscriber::registry().with(log()).with(filter());
@@ -185,6 +199,17 @@ pub(crate) fn init_logging(settings: &Settings, needs: LogNeeds) -> Logging {
     }
     let guest_lines = (is_json() && needs.is_server).then(json_log::start_guest_lines);
     Logging { _traces: traces, _guest_lines: guest_lines, _written: written }
+}
+
+/// An event is one line, whatever the texts in it are.
+fn write_field(line: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> fmt::Result {
+    let value = printable::short_line(&format!("{value:?}"), MAX_FIELD);
+    match field.name() {
+        "message" => line.write_str(&value),
+        // The records of the crate `log` bring their origin as fields.
+        name if name.starts_with("log.") => Ok(()),
+        name => write!(line, "{}={value}", name.trim_start_matches("r#")),
+    }
 }
 
 /// Prints the warning that the log has held back, if there is one.
@@ -203,7 +228,7 @@ fn print_note(level: Level, text: &str) {
     }
     let style = if level == Level::ERROR { "\x1b[1;31m" } else { "\x1b[1m" };
     let (style, plain) = if colours() { (style, "\x1b[0m") } else { ("", "") };
-    print(&format!("{style}bellwether:{plain} {}\n", printable(text)));
+    print(&format!("{style}bellwether:{plain} {}\n", printable::lines(text)));
 }
 
 /// Writes to stderr. If that is closed, there is no other place to report it.
@@ -212,17 +237,6 @@ fn print(text: &str) {
         Some(stderr) => stderr.clone().write_all(text.as_bytes()),
         None => io::stderr().lock().write_all(text.as_bytes()),
     };
-}
-
-/// Escapes control characters, which a terminal would act on.
-fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        // These reverse the rest of a line. The name of a lock can have them.
-        let sets_direction = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if (c.is_control() && c != '\n') || sets_direction { shown.extend(c.escape_default()) } else { shown.push(c) }
-    }
-    shown
 }
 
 fn colours() -> bool {

@@ -234,7 +234,7 @@ impl Settings {
     /// As [`Settings::guest`].
     pub(crate) fn guest_in(&self, config: Option<&Config>, name: &Path) -> Result<Option<ConfiguredGuest>, Failure> {
         let (Some(file), Some(config), Some(text)) = (&self.config, config, name.to_str()) else { return Ok(None) };
-        match config.similar_guest(text).filter(|_| config.guest(text).is_none() && !name.exists()) {
+        match (config.guest(text).is_none() && !name.exists()).then(|| config.similar_guest(text)).flatten() {
             Some(similar) => {
                 let why = format!("there is no component {text}: did you mean the guest {similar:?} in {}?", file.display());
                 Err(Failure::new(status::NOT_FOUND, why))

@@ -78,6 +78,8 @@ pub mod lock;
 pub mod names;
 #[cfg(feature = "component")]
 pub mod oci;
+#[doc(hidden)]
+pub mod printable;
 mod rate;
 #[cfg(feature = "component")]
 pub mod runtime;

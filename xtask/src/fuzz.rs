@@ -26,7 +26,7 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
-const TARGETS: [&str; 7] = ["envelope", "cbor", "json", "escape", "stages", "split", "arguments"];
+const TARGETS: [&str; 8] = ["envelope", "cbor", "json", "escape", "stages", "split", "arguments", "worlds"];
 
 /// What `cargo fuzz --sanitizer none` gives the compiler. None of it needs a nightly one. That would add the address sanitizer,
 /// but these readers have no `unsafe`, and the makers of libdeflate fuzz their C code with it.
@@ -49,9 +49,10 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     steps.step("building the targets", || {
         // For this machine by name, so that what runs while building is not instrumented.
         let variable = format!("CARGO_TARGET_{}_RUSTFLAGS", host.to_uppercase().replace('-', "_"));
+        let bins = targets.iter().flat_map(|name| ["--bin", name]);
         let build = cmd!(
             shell,
-            "cargo build --manifest-path tests/fuzz/Cargo.toml --release --bins --target {host} --target-dir {target}"
+            "cargo build --manifest-path tests/fuzz/Cargo.toml --release {bins...} --target {host} --target-dir {target}"
         );
         Ok(build.env(variable, INSTRUMENTED).run()?)
     })?;

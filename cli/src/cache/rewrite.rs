@@ -117,7 +117,7 @@ fn print(report: &RewriteReport, dry_run: bool, has_patterns: bool) -> Result<()
     output::line(&format!("{examined} examined, {rewritten} {done}, {remaining} left{skipped}"))?;
     if dry_run && !plan.is_empty() {
         plan::print(plan)?;
-        advice::for_callers(plan, false).iter().try_for_each(|advice| output::line(&output::cell(advice)))?;
+        advice::for_callers(plan, false).iter().try_for_each(|advice| output::line(advice))?;
     }
     let groups = |is_skipped| plan.iter().filter(move |group| (group.action == RewriteAction::Skip) == is_skipped);
     for note in advice::notes(groups(true), has_patterns) {

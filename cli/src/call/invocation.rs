@@ -1,12 +1,13 @@
 //! A call as it is typed: which function it means, and with which arguments.
 
+use bellwether::printable::shell_word;
 use wasmtime::component::wasm_wave::ast::Node;
 use wasmtime::component::wasm_wave::untyped::UntypedFuncCall;
 use wasmtime::component::{Type, Val};
 
 use super::{reader, values};
 use crate::failure::Failure;
-use crate::world::{Function, World, quoted};
+use crate::world::{Function, World};
 
 /// A call whose function exists, and whose arguments are WAVE.
 pub(super) struct Invocation<'a> {
@@ -83,5 +84,5 @@ pub(super) fn find<'a>(functions: &[Function<'a>], name: &str) -> Result<Option<
 }
 
 fn wrong(function: Function<'_>, why: &str) -> Failure {
-    Failure::usage(format!("{why}\n  {}\nfor example: {}", function.description().join("\n  "), quoted(&function.example())))
+    Failure::usage(format!("{why}\n  {}\nfor example: {}", function.description().join("\n  "), shell_word(&function.example())))
 }

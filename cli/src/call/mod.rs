@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use bellwether::config::ConfiguredGuest;
+use bellwether::printable::shell_word;
 use bellwether::runtime::{
     AnyWorld, Capture, ComponentDigest, ComponentInfo, ComponentKind, ComponentSource, DynamicCallError, FetchedComponent,
     GuestRun, Output, Plugin,
@@ -22,8 +23,8 @@ use crate::rights::Rights;
 use crate::settings::Settings;
 use crate::signals::{self, Signals};
 use crate::stages::Stages;
-use crate::world::{Function, World, quoted};
-use crate::{output, run, time};
+use crate::world::{Function, World};
+use crate::{output, run, time, world_source};
 
 mod invocation;
 mod platform;
@@ -120,7 +121,7 @@ async fn load_and_call(settings: &Settings, runtime: &Runtime, options: &Options
         ComponentKind::HttpHandler { .. } => return Err(unusable("handles HTTP requests: use `bellwether serve`")),
         _ => settings.refusal(&info).map_or(Ok(()), |why| Err(unusable(&why)))?,
     }
-    let world = World::of_component(component.bytes()).map_err(|why| unusable(&why))?;
+    let world = world_source::of_component(&component, &runtime.reading_trial()).map_err(|why| unusable(&why))?;
     if options.calls.is_empty() {
         return list(&world, options.json).map(|()| 0);
     }
@@ -194,11 +195,12 @@ fn print(result: Option<&Val>, json: bool) -> Result<(), Failure> {
 
 fn print_turn(caller: u32, after: Duration, result: Option<&Val>, json: bool) -> Result<(), Failure> {
     let milliseconds = after.as_secs_f64() * 1e3;
-    output::line(&if json {
-        json!({ "caller": caller, "milliseconds": milliseconds, "result": values::to_json(result) }).to_string()
-    } else {
-        format!("caller {caller:<4} {milliseconds:>8.1} ms  {}", values::to_wave(result))
-    })
+    if json {
+        return output::json_text(
+            json!({ "caller": caller, "milliseconds": milliseconds, "result": values::to_json(result) }).to_string(),
+        );
+    }
+    output::line(&format!("caller {caller:<4} {milliseconds:>8.1} ms  {}", values::to_wave(result)))
 }
 
 fn list(world: &World, json: bool) -> Result<(), Failure> {
@@ -211,7 +213,7 @@ fn list(world: &World, json: bool) -> Result<(), Failure> {
         output::line(&function.description().join("\n"))?;
     }
     output::note(&match functions.first() {
-        Some(first) => format!("add a call to the command, such as {}", quoted(&first.example())),
+        Some(first) => format!("add a call to the command, such as {}", shell_word(&first.example())),
         None => "the plugin exports no function whose values can be written as text".to_owned(),
     });
     Ok(())

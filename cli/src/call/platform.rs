@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use bellwether::Runtime;
+use bellwether::printable::shell_word;
 use bellwether::runtime::{ComponentInfo, Host, Plugins};
 use wasmtime::component::types::ComponentFunc;
 use wasmtime::component::wasm_wave::untyped::UntypedValue;
@@ -12,7 +13,7 @@ use wit_bindgen_core::wit_parser::{WorldItem, WorldKey};
 use super::{invocation, reader, values};
 use crate::failure::Failure;
 use crate::output;
-use crate::world::{Function, World, quoted};
+use crate::world::{Function, World};
 
 /// What a function of the platform returns.
 #[derive(Debug, Clone)]
@@ -116,7 +117,7 @@ impl StandIn {
             return Err(format!(", which only its platform can answer: a value of `{special}` cannot be written as text"));
         }
         if let (Some(result), Some(ty), Some((type_name, example))) = (results.first_mut(), ty.results().next(), &self.result) {
-            let remedy = || format!("give --import {}", quoted(&format!("{}={example}", self.name)));
+            let remedy = || format!("give --import {}", shell_word(&format!("{}={example}", self.name)));
             let answer =
                 self.answer.as_ref().ok_or_else(|| format!(" of its platform, which returns `{type_name}`: {}", remedy()))?;
             *result = reader::read(answer.node(), answer.source(), &ty)

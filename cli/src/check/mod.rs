@@ -14,7 +14,7 @@ use crate::failure::{Failure, status};
 use crate::output;
 use crate::rights::Rights;
 use crate::settings::Settings;
-use crate::world::WorldOptions;
+use crate::world_source::WorldOptions;
 
 pub(crate) use self::stage::{StageInput, load as load_stage};
 pub(crate) use self::world::misfits;

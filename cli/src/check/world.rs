@@ -1,14 +1,16 @@
 //! Compares a plugin with the world of its platform.
 
+use std::collections::{BTreeMap, HashMap, HashSet};
+
 use bellwether::Runtime;
-use bellwether::runtime::{ComponentInfo, FetchedComponent, GuestPolicy};
+use bellwether::runtime::{ComponentInfo, FetchedComponent, GuestPolicy, ReadingTrial};
 use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeOwner, WorldItem, WorldKey};
 
 use super::report::Report;
-use crate::call;
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::world::{Function, Items, World};
+use crate::{call, world_source};
 
 /// Reports what the plugin lacks, and what it needs that the platform does not have. The plugin is compiled and linked, but not run.
 pub(super) async fn check(
@@ -18,8 +20,8 @@ pub(super) async fn check(
     info: &ComponentInfo,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let plugin =
-        World::of_component(component.bytes()).map_err(|why| Failure::new(status::UNUSABLE, format!("the component {why}")))?;
+    let plugin = world_source::of_component(component, &ReadingTrial::within(settings.limits_for_trials()));
+    let plugin = plugin.map_err(|why| Failure::new(status::UNUSABLE, format!("the component {why}")))?;
     report.tried = platform.functions(platform.exports()).len();
     for Difference { what, in_world, in_plugin } in differences(platform, &plugin, &info.platform_imports().collect::<Vec<_>>()) {
         report.difference(what, in_world, in_plugin);
@@ -35,9 +37,10 @@ pub(super) async fn check(
 /// What is wrong with the exports of a plugin. Each text continues after "it".
 pub(crate) fn misfits(platform: &World, plugin: &World) -> Vec<String> {
     let mut found: Vec<_> = differences(platform, plugin, &[]).into_iter().map(|difference| difference.what).collect();
+    let exported = by_name(plugin, plugin.exports());
     for name in platform.exports().keys().map(|key| platform.resolve.name_canonicalized_world_key(key)) {
         // Only the first was compared, and the linker could choose another.
-        if plugin.exports().keys().filter(|key| plugin.resolve.name_canonicalized_world_key(key) == name).count() > 1 {
+        if exported.get(&name).is_some_and(|versions| versions.len() > 1) {
             found.push(format!("exports several versions of `{name}`"));
         }
     }
@@ -57,22 +60,32 @@ const NOTHING: &str = "nothing";
 
 /// `needed` are the names of the plugin's imports that the runtime does not have.
 fn differences(platform: &World, plugin: &World, needed: &[&str]) -> Vec<Difference> {
-    let mut found = Vec::new();
+    let (mut found, exported, imported) = (Vec::new(), by_name(plugin, plugin.exports()), by_name(platform, platform.imports()));
     for (key, item) in platform.exports() {
-        for Gap { name, wanted, present, is_missing } in gaps(platform, (key, item), plugin, plugin.exports(), false) {
+        for Gap { name, wanted, present, is_missing } in gaps(platform, (key, item), plugin, &exported, false) {
             let what =
                 if is_missing { format!("lacks the export `{name}`") } else { format!("exports `{name}` with another type") };
             found.push(Difference { what, in_world: wanted, in_plugin: present });
         }
     }
     for (key, item) in plugin.imports().iter().filter(|(key, _)| needed.contains(&&*plugin.resolve.name_world_key(key))) {
-        for Gap { name, wanted, present, is_missing } in gaps(plugin, (key, item), platform, platform.imports(), true) {
+        for Gap { name, wanted, present, is_missing } in gaps(plugin, (key, item), platform, &imported, true) {
             let what =
                 format!("imports `{name}`{}", if is_missing { ", which the world does not offer" } else { " with another type" });
             found.push(Difference { what, in_world: present, in_plugin: wanted });
         }
     }
     found
+}
+
+/// Imports or exports by the name that compatible versions share.
+type ByName<'a> = BTreeMap<String, Vec<(&'a WorldKey, &'a WorldItem)>>;
+
+fn by_name<'a>(world: &World, items: &'a Items) -> ByName<'a> {
+    items.iter().fold(ByName::new(), |mut all, item| {
+        all.entry(world.resolve.name_canonicalized_world_key(item.0)).or_default().push(item);
+        all
+    })
 }
 
 /// Something that one side needs, and the other side does not have in that form.
@@ -85,9 +98,9 @@ struct Gap {
 
 /// What `offered` lacks of one import or export. The linker of wasmtime has the same rules: versions have to be compatible, and types have to
 /// have the same structure. It compares `async` only for imports.
-fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, offered: &Items, is_import: bool) -> Vec<Gap> {
+fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, offered: &ByName<'_>, is_import: bool) -> Vec<Gap> {
     let name = needs.resolve.name_canonicalized_world_key(key);
-    let counterpart = offered.iter().find(|(other, _)| offers.resolve.name_canonicalized_world_key(other) == name);
+    let counterpart = offered.get(&name).and_then(|versions| versions.first()).copied();
     let (wanted, present) = (needs.functions([(key, item)]), offers.functions(counterpart));
     let missing_resources: Vec<_> = {
         let offered = counterpart.map(|(_, item)| offers.resources(item)).unwrap_or_default();
@@ -98,14 +111,16 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
         if is_import && wanted.is_empty() && missing_resources.is_empty() {
             return Vec::new();
         }
-        let similar = offered.keys().find(|other| offers.short_name(other) == needs.short_name(key));
+        let similar =
+            offered.values().flatten().map(|(other, _)| *other).find(|other| offers.short_name(other) == needs.short_name(key));
         let present = similar.map_or_else(|| NOTHING.to_owned(), |other| offers.resolve.name_world_key(other));
         let name = needs.resolve.name_world_key(key);
         let wanted = [name.clone()].into_iter().chain(wanted.iter().map(|function| format!("  {}", function.signature())));
         return vec![Gap { wanted: wanted.collect::<Vec<_>>().join("\n"), name, present, is_missing: true }];
     }
+    let present: HashMap<_, _> = present.iter().map(|function| (&function.wit.name, function)).collect();
     let gap = |wanted: &Function<'_>| {
-        let present = present.iter().find(|present| present.wit.name == wanted.wit.name);
+        let present = present.get(&wanted.wit.name).copied();
         let fits = |present: &Function<'_>| {
             same_types(wanted, present) && (!is_import || wanted.wit.kind.is_async() == present.wit.kind.is_async())
         };
@@ -130,12 +145,21 @@ fn same_types(one: &Function<'_>, other: &Function<'_>) -> bool {
     one.wit.params.len() == other.wit.params.len() && all_same((one.world, &types(one)), (other.world, &types(other)))
 }
 
+/// Each pair of types is compared once, however often it is used.
 fn all_same((world, types): (&World, &[Type]), (other_world, others): (&World, &[Type])) -> bool {
-    types.len() == others.len()
-        && types.iter().zip(others).all(|(ty, other)| {
-            outline(world, *ty) == outline(other_world, *other)
-                && all_same((world, &world.parts(*ty)), (other_world, &other_world.parts(*other)))
-        })
+    let (mut open, mut compared) = (vec![(types.to_vec(), others.to_vec())], HashSet::new());
+    while let Some((types, others)) = open.pop() {
+        if types.len() != others.len() {
+            return false;
+        }
+        for (ty, other) in types.into_iter().zip(others).filter(|pair| compared.insert(*pair)) {
+            if outline(world, ty) != outline(other_world, other) {
+                return false;
+            }
+            open.push((world.parts(ty), other_world.parts(other)));
+        }
+    }
+    true
 }
 
 /// All that matters of a type, except for its parts. Only for a resource do its name and its interface matter.

@@ -67,7 +67,8 @@ struct Note {
 impl Note {
     fn new(text: String, stack: Option<&WasmBacktrace>) -> Self {
         // The first line speaks of an error.
-        let frames = stack.and_then(|stack| Some(stack.to_string().trim_end().split_once('\n')?.1.to_owned()));
+        let frames =
+            stack.and_then(|stack| Some(bellwether::printable::backtrace(stack).trim_end().split_once('\n')?.1.to_owned()));
         Self { text, frames, was_computing: false }
     }
 

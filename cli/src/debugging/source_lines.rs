@@ -69,7 +69,7 @@ fn with_lines(backtrace: &str, table: &LineTable<'_>, was_computing: bool) -> St
         let lines = number_and_offset(frame).map(|(number, offset)| table.lines_at(offset, was_computing && number == 0));
         for SourceLine { function, place } in lines.unwrap_or_default() {
             // The texts come from the component, and go to a terminal.
-            let _ = write!(text, "\n{:20}{}", "", format!("at {place} in {function}").replace(char::is_control, " "));
+            let _ = write!(text, "\n{:20}{}", "", bellwether::printable::line(&format!("at {place} in {function}")));
         }
         text
     });

@@ -22,11 +22,13 @@ use tokio::runtime::{Builder, Handle};
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
+use self::exact_labels::ExactLabels;
 pub(crate) use self::process::Digests;
 use self::progress::Progress;
 use crate::failure::Failure;
 use crate::listen::{address, next_connection};
 
+mod exact_labels;
 mod process;
 mod progress;
 
@@ -81,7 +83,9 @@ impl Metrics {
         let listener = crate::listen::bind(address);
         let listener = listener.map_err(|why| cannot(&format!("{why}: give --metrics another address")))?;
         let builder = PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &BUCKETS);
-        let recorder = builder.and_then(PrometheusBuilder::install_recorder).map_err(|why| cannot(&why))?;
+        let exporter = builder.map_err(|why| cannot(&why))?.build_recorder();
+        let recorder = exporter.handle();
+        metrics::set_global_recorder(ExactLabels(exporter)).map_err(|why| cannot(&why))?;
         let (workers, (report, started)) = (Handle::current(), std::sync::mpsc::channel());
         let endpoints = Endpoints { recorder, readiness, progress: Progress::default() };
         let serve = move || {

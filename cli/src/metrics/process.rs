@@ -8,6 +8,8 @@ use std::sync::Arc;
 use bellwether::runtime::ComponentDigest;
 use metrics_exporter_prometheus::formatting::sanitize_label_value;
 
+use super::exact_labels;
+
 /// The names of guests, and the digests of the builds that they serve.
 pub(crate) type Digests = std::collections::BTreeMap<Arc<str>, ComponentDigest>;
 
@@ -31,7 +33,9 @@ pub(super) fn append(page: &mut String, guests: &Digests) {
     }
     let version = concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}");
     family(page, "bellwether_build_info", "gauge", "the version of the program", [(version, 1)]);
-    let labels = |name, digest| format!("{{guest=\"{}\",digest=\"sha256:{digest}\"}}", sanitize_label_value(name));
+    let labels = |name: &str, digest| {
+        format!("{{guest=\"{}\",digest=\"sha256:{digest}\"}}", sanitize_label_value(&exact_labels::for_exporter(name)))
+    };
     let guests = guests.iter().map(|(name, digest)| (labels(name, digest), 1));
     family(page, "bellwether_guest_info", "gauge", "the build that new requests get", guests);
 }

@@ -8,7 +8,7 @@ use self::folder::NewFolder;
 use self::layout::Layout;
 use self::own_world::OwnWorld;
 use crate::failure::Failure;
-use crate::world::WorldOptions;
+use crate::world_source::WorldOptions;
 use crate::{output, wit};
 
 pub(crate) use self::cargo_workspace::{CargoWorkspace, relative};

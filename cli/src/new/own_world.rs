@@ -1,11 +1,13 @@
 //! What a new plugin has because of the world of its platform.
 
+use bellwether::printable::shell_word;
 use wit_bindgen_core::wit_parser::Resolve;
 
 use super::{Language, stubs, templates};
 use crate::failure::Failure;
 use crate::wit::VERSION;
-use crate::world::{WitFiles, World, quoted};
+use crate::world::World;
+use crate::world_source::WitFiles;
 
 /// The parts of a project that depend on the world.
 pub(super) struct OwnWorld {
@@ -47,7 +49,7 @@ impl OwnWorld {
         let (world, wit) = files.below(package)?;
         let mut files = stubs::generate(language, &world)?;
         files.extend(wit.layout()?.into_iter().map(|(path, text)| (format!("wit/{path}"), text.to_owned())));
-        let example = world.callable().first().map(|function| quoted(&function.example()));
+        let example = world.callable().first().map(|function| shell_word(&function.example()).into_owned());
         Ok(Self { files, example: example.unwrap_or_default() })
     }
 }

@@ -1,95 +1,42 @@
-//! `bellwether openapi`: describes the API that `serve` offers for a plugin.
+//! The document that describes the API of a world.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
 
-use bellwether::config::ConfiguredGuest;
-use bellwether::runtime::PluginFunction;
-use clap::{ArgGroup, Args};
-use serde_json::{Map, Value, json};
+use bytes::Bytes;
+use serde_json::{Value, json};
 use wit_bindgen_core::wit_parser::TypeDefKind;
 
 use self::schemas::{Direction, Schemas};
-use crate::failure::{Failure, status};
-use crate::output;
-use crate::settings::Settings;
-use crate::world::{Function, World, WorldOptions};
+use crate::world::{Function, World};
 
 mod schemas;
 
-/// Prints the OpenAPI document of a plugin, from which tools generate clients.
-///
-/// It describes the API that `bellwether serve` offers, which also has it as `/openapi.json`. Only WIT has comments, so give --world to get
-/// descriptions.
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES, group = ArgGroup::new("source").args(["component", "world"]).required(true))]
-#[allow(clippy::doc_markdown, reason = "a help text shows backticks as they are")]
-pub(crate) struct Options {
-    /// The plugin: a .wasm file, a reference (`oci://REGISTRY/NAME:TAG`), or the name of a guest in the configuration.
-    component: Option<PathBuf>,
-
-    #[command(flatten)]
-    world: WorldOptions,
-}
-
-const EXAMPLES: &str = "\
-Examples:
-  bellwether openapi tickets.wasm > openapi.json
-  bellwether openapi --world shop.wit > openapi.json";
-
-/// Performs [`Options`].
-pub(crate) async fn openapi(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    let configured = options.component.as_deref().map(|name| settings.guest(name)).transpose()?.flatten();
-    let file = configured.as_ref().map(ConfiguredGuest::component).or(options.component.as_deref());
-    let unusable =
-        |why| Failure::new(status::UNUSABLE, format!("{} {why}", file.map_or("the world".into(), |it| it.to_string_lossy())));
-    let world = match (options.world.or_of(configured.as_ref())?, file) {
-        (Some(world), _) => world,
-        (None, Some(file)) => {
-            let component = settings.fetch(file, configured.as_ref().and_then(ConfiguredGuest::sha256)).await?;
-            World::of_component(component.bytes()).map_err(unusable)?
-        }
-        (None, None) => return Err(Failure::usage("name a plugin, or give --world")),
-    };
-    let api = Api::of(&world).map_err(unusable)?;
-    api.left_out.iter().for_each(|note| output::warn(note));
-    // An empty requirement lets a client go without a token.
-    output::json(&api.document("/", json!([{}, { "token": [] }]))).map(|()| 0)
-}
-
-/// The functions of a world that JSON can call, and their description.
-#[derive(PartialEq)]
-pub(crate) struct Api {
-    pub(crate) functions: Vec<PluginFunction>,
-    /// A sentence for each function that JSON cannot call.
-    pub(crate) left_out: Vec<String>,
-    document: Value,
-}
-
-impl Api {
-    /// An error continues a sentence about the plugin or the world.
-    pub(crate) fn of(world: &World) -> Result<Self, String> {
-        let (mut callable, mut left_out) = (Vec::new(), Vec::new());
-        for function in world.functions(world.exports()) {
-            match function.types().into_iter().find(|ty| !world.is_plain(*ty)) {
-                None if function.wit.kind.resource().is_none() => callable.push(function),
-                special => {
-                    let ty = special.map_or_else(|| "resource".to_owned(), |ty| world.type_name(ty));
-                    left_out.push(format!("the function {} is left out, because JSON has no form for `{ty}`", function.name()));
-                }
+/// The exports that JSON can call, and a sentence for each of the others.
+pub(crate) fn callable(world: &World) -> (Vec<Function<'_>>, Vec<String>) {
+    let (mut callable, mut left_out) = (Vec::new(), Vec::new());
+    for function in world.functions(world.exports()) {
+        match function.types().into_iter().find(|ty| !world.is_plain(*ty)) {
+            None if function.wit.kind.resource().is_none() => callable.push(function),
+            special => {
+                let ty = special.map_or_else(|| "resource".to_owned(), |ty| world.type_name(ty));
+                left_out.push(format!("the function {} is left out, because JSON has no form for `{ty}`", function.name()));
             }
         }
-        let parts = |it: &Function<'_>| {
-            (it.interface_name(), it.wit.name.clone(), it.wit.params.iter().map(|it| it.name.clone()).collect())
-        };
-        let named = PluginFunction::named(callable.iter().map(parts).collect());
-        let (mut schemas, mut paths, mut functions) = (Schemas::new(world), Map::new(), Vec::new());
-        for (function, named) in callable.into_iter().zip(named).filter_map(|(function, named)| Some((function, named?))) {
-            paths.insert(format!("/{}", named.name()), json!({ "post": operation(named.name(), function, &mut schemas) }));
-            functions.push(named);
-        }
-        if functions.is_empty() {
-            let reasons = left_out.iter().fold(String::new(), |text, why| text + "\n  " + why);
-            return Err(format!("exports no function that JSON can call: export one without resources and streams{reasons}"));
+    }
+    (callable, left_out)
+}
+
+/// The end of a document, which all routes and responses share. As a tree it would take ten times the memory.
+#[derive(PartialEq)]
+pub(crate) struct Document(Bytes);
+
+impl Document {
+    /// Describes these functions under these names. An error continues a sentence about the world.
+    pub(crate) fn of<'a>(world: &World, functions: impl Iterator<Item = (&'a str, Function<'a>)>) -> Result<Self, String> {
+        let (mut schemas, mut paths) = (Schemas::new(world), BTreeMap::new());
+        for (name, function) in functions {
+            let (path, item) = (json!(format!("/{name}")), json!({ "post": operation(name, function, &mut schemas) }));
+            paths.insert(name, format!("{path}:{item}"));
         }
         let (own, package) = (&world.resolve.worlds[world.id], world.resolve.worlds[world.id].package);
         let version = package.and_then(|it| world.resolve.packages[it].name.version.as_ref());
@@ -100,15 +47,14 @@ impl Api {
             "schemas": schemas.finish()?,
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
         });
-        let document = json!({ "openapi": "3.1.0", "info": described(info, own.docs.contents.as_deref()), "paths": paths, "components": components });
-        Ok(Self { functions, left_out, document })
+        let (info, paths) = (described(info, own.docs.contents.as_deref()), paths.into_values().collect::<Vec<_>>().join(","));
+        Ok(Self(format!(r#""info":{info},"paths":{{{paths}}},"components":{components}}}"#).into()))
     }
 
-    /// The document for a route at this path, with these requirements of security.
-    pub(crate) fn document(&self, path: &str, security: Value) -> Value {
-        let mut document = self.document.clone();
-        (document["servers"], document["security"]) = (json!([{ "url": path }]), security);
-        document
+    /// The two parts of the document for a route at this path, with these requirements of security.
+    pub(crate) fn for_route(&self, path: &str, security: &Value) -> [Bytes; 2] {
+        let start = format!(r#"{{"openapi":"3.1.0","servers":{},"security":{security},"#, json!([{ "url": path }]));
+        [start.into(), self.0.clone()]
     }
 }
 

@@ -119,7 +119,9 @@ impl<'a> Schemas<'a> {
         }
         let differs = |ty| matches!(world.dealias(ty), Type::S64 | Type::U64) || is_bytes(world, world.kind(ty));
         if direction == Direction::Request && !world.contains(Type::Id(id), &differs) {
-            return self.of_definition(id, Direction::Response);
+            let schema = self.of_definition(id, Direction::Response);
+            self.names.insert((id, direction), self.names[&(id, Direction::Response)].clone());
+            return schema;
         }
         let schema = described(self.of_kind(&definition.kind, direction), comment);
         let mut name: String = name.to_upper_camel_case().chars().take(100).collect();

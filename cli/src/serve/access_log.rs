@@ -1,27 +1,29 @@
 //! A line for each request.
 
-use std::io::{self, Write as _};
+use std::fmt::Write as _;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use http::{HeaderValue, Method, Request, Uri, Version};
 use tracing::Level;
-use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
+use tracing_appender::non_blocking::WorkerGuard;
 
+use crate::log_queue::LogQueue;
 use crate::{json_log, output};
 
 /// The access log. A thread of its own writes it, and leaves lines out if nobody reads them: requests are answered all the same.
 #[derive(Clone)]
 pub(super) struct AccessLog {
-    lines: NonBlocking,
+    lines: LogQueue,
     /// Writes what is left when the last clone is dropped.
     _written: Arc<WorkerGuard>,
 }
 
 impl AccessLog {
     pub(super) fn start() -> Self {
-        let (lines, written) = NonBlockingBuilder::default().thread_name("bellwether-access").finish(io::stdout());
+        let (lines, written) = LogQueue::start("bellwether-access", io::stdout());
         Self { lines, _written: Arc::new(written) }
     }
 
@@ -62,9 +64,21 @@ impl Drop for Entry {
             json_log::line(Level::INFO, fields)
         } else {
             let (now, trace) = (httpdate::fmt_http_date(SystemTime::now()), trace.unwrap_or("-"));
+            let (uri, trace) = (escaped(&uri.to_string()), escaped(trace));
             format!("{client} [{now}] \"{method} {uri} {version:?}\" {status} {bytes} {took:.6} {trace}\n")
         };
-        // Only a thread that has ended refuses lines.
-        let _ = log.lines.write_all(line.as_bytes());
+        log.lines.push(line.as_bytes());
     }
+}
+
+/// Writes quotes, backslashes and all that is not ASCII as nginx does, such as `\x22`.
+fn escaped(text: &str) -> String {
+    text.bytes().fold(String::with_capacity(text.len()), |mut shown, byte| {
+        if byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\') {
+            shown.push(byte.into());
+        } else {
+            _ = write!(shown, "\\x{byte:02X}");
+        }
+        shown
+    })
 }

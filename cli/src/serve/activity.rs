@@ -1,6 +1,7 @@
 //! Notices a client that stands still: before its request, in its upload, or in its download.
 //!
-//! A handler that takes long is no fault of the client. So a connection ends only if it waits for the client, and nothing has moved.
+//! A handler that takes long is no fault of the client. So a connection ends only if all its requests wait for the client, and
+//! nothing has moved.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -43,7 +44,7 @@ impl Activity {
         let mut still = 0;
         while still < LOOKS {
             tokio::time::sleep(time / LOOKS).await;
-            let waits = self.waiting.load(Relaxed) > 0 || self.open.load(Relaxed) == 0;
+            let waits = self.waiting.load(Relaxed) >= self.open.load(Relaxed);
             still = if self.has_moved.swap(false, Relaxed) || !waits { 0 } else { still + 1 };
         }
         self.has_stalled.store(true, Relaxed);

@@ -1,9 +1,10 @@
 //! `config check`: a start of `serve` that has no store and does not listen.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use bellwether::Runtime;
-use bellwether::config::ConfiguredGuest;
+use bellwether::config::{ConfiguredGuest, HttpRoute};
 use bellwether::error::Error;
 use bellwether::runtime::{ComponentInfo, ComponentKind};
 
@@ -23,8 +24,8 @@ pub(crate) async fn check_config(given: &Settings, file: &Path, is_for_serve: bo
     let Some(config) = settings.read_config()? else { return Ok(()) };
     let stores = given.named_stores(Some(&config));
     let (options, routes) = (Options::default(), &config.http().routes);
-    let has_route = |guest: &ConfiguredGuest| routes.iter().any(|route| route.guest() == guest.name());
-    let others: Vec<_> = config.guests().filter(|guest| !is_for_serve && !has_route(guest)).cloned().collect();
+    let with_route: BTreeSet<_> = routes.iter().map(HttpRoute::guest).collect();
+    let others: Vec<_> = config.guests().filter(|guest| !is_for_serve && !with_route.contains(guest.name())).cloned().collect();
     let runtime = if is_for_serve || !routes.is_empty() {
         let apps = Box::pin(Apps::try_start(settings, Some(config), &options)).await?;
         match apps.check_stores(stores) {

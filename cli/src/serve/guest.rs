@@ -71,7 +71,7 @@ impl Guest {
         let may_use_store = plan.configured.is_some() || imports_store(&component);
         let known: &[_] = if is_start || present.is_some() { &policy.grant.directories } else { &[] };
         let usable = without_missing_directories(tenant.id(), &plan.policy, known);
-        let api = api(&plan, &component, present, options).await?;
+        let api = api(&plan, &component, present, runtime, options).await?;
         let has_api = |present: &&Self| match (&present.api, &api) {
             (Some(present), Some(api)) => present.is_like(api),
             (present, api) => present.is_none() && api.is_none(),
@@ -233,6 +233,7 @@ async fn api(
     plan: &PlannedGuest,
     component: &FetchedComponent,
     present: Option<&Guest>,
+    runtime: &Runtime,
     options: &Options,
 ) -> Result<Option<Arc<ServedApi>>, Failure> {
     let is_plugin = plan.is_plugin.or(present.map(|it| it.api.is_some())).unwrap_or_else(|| plugin::is_plugin(component));
@@ -243,7 +244,7 @@ async fn api(
     if is_plugin && options.http_cache.is_some() {
         return Err(Failure::usage("--http-cache keeps no result of a plugin: leave it out, and cache inside the plugin"));
     }
-    let api = if is_plugin { Some(ServedApi::new(plan, component).await) } else { None };
+    let api = if is_plugin { Some(ServedApi::new(plan, component, runtime.reading_trial()).await) } else { None };
     api.transpose().map_err(|why| of_guest(plan.configured.as_ref(), why))
 }
 
@@ -326,7 +327,8 @@ async fn load_handler(
     let run = if output::is_json() {
         run.output_lines(json_log::print_guest_line)
     } else {
-        let mark = plan.configured.as_ref().map(|guest| format!("[{}] ", guest.name())).unwrap_or_default();
+        let mark =
+            plan.configured.as_ref().map(|guest| format!("[{}] ", bellwether::printable::name(guest.name()))).unwrap_or_default();
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         run.stdout(stderr()).stderr(stderr())
     };

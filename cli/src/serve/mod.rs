@@ -19,7 +19,7 @@ use crate::rights::Rights;
 use crate::settings::Settings;
 use crate::signals::Signals;
 use crate::stages::Stages;
-use crate::world::WorldOptions;
+use crate::world_source::WorldOptions;
 use crate::{output, time};
 
 mod access;

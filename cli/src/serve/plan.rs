@@ -1,5 +1,6 @@
 //! What is to be served: one reading of the configuration, with the options of the command line over it.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,7 +54,9 @@ impl Plan {
         }
         let concurrency = concurrency(&http, options);
         let registries = registries::for_user(config.map(Config::registries).cloned().unwrap_or_default());
-        let mut guests = BTreeMap::new();
+        let routes = config.iter().flat_map(|config| &config.http().routes);
+        let kinds: BTreeMap<_, _> = routes.map(|route| (route.guest(), route.is_plugin())).collect();
+        let (mut guests, mut worlds) = (BTreeMap::new(), BTreeMap::new());
         for name in names {
             let component = options.component.as_deref().unwrap_or(Path::new(name));
             let configured = settings.guest_in(config, component)?;
@@ -65,9 +68,12 @@ impl Plan {
             let limits = with_http_limits(policy.get_call_limits(), &http, options).http_concurrency(concurrency);
             let reuse = options.reuse.unwrap_or(policy.reuse);
             let policy = options.rights.extend(policy).call_limits(limits).reuse(reuse);
-            let world = options.world.or_of(configured.as_ref())?.map(Arc::new);
-            let route = config.and_then(|config| config.http().routes.iter().find(|route| route.guest() == name));
-            let is_plugin = route.map(HttpRoute::is_plugin).or(world.as_ref().map(|_| true));
+            // Many guests have one world.
+            let world = match worlds.entry(config.and_then(|config| config.guest(name)?.world())) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(options.world.or_of(configured.as_ref())?.map(Arc::new)),
+            };
+            let (is_plugin, world) = (kinds.get(name).copied().or(world.as_ref().map(|_| true)), world.clone());
             let tokens = match (&options.token_file, &configured) {
                 (Some(file), _) => Some(BearerTokens::read(file)?),
                 (None, guest) => guest.as_ref().map(ConfiguredGuest::tokens).transpose()?.flatten(),

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::Runtime;
-use bellwether::config::{HttpConfig, HttpRoute, TrustedProxy};
+use bellwether::config::{HttpConfig, HttpRoute, RouteTable, TrustedProxy};
 use bellwether::http_cache::HttpCache;
 use bellwether::runtime::HttpGuest;
+use bytes::Bytes;
+use futures_util::stream;
 use http::{HeaderValue, Method, Request, Response, header};
-use http_body_util::{BodyExt as _, Full};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
 use serde_json::json;
 use tower_layer::Layer as _;
 
@@ -27,7 +30,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The routes, and the other settings of the server.
 pub(super) struct Routes {
-    apps: Vec<Arc<App>>,
+    apps: RouteTable<Arc<App>>,
     pub(super) trusted_proxies: Vec<TrustedProxy>,
     pub(super) idle_timeout: Duration,
     pub(super) shutdown_delay: Duration,
@@ -66,8 +69,10 @@ impl App {
             return None;
         }
         let security = if matches!(self.access, Access::Token(_)) { json!([{ "token": [] }]) } else { json!([]) };
-        let document = Full::from(api.present().document(&self.path, security).to_string());
-        let mut response = Response::new(document.map_err(|never| match never {}).boxed_unsync());
+        let parts = api.present().document(&self.path, &security);
+        let length = parts.iter().map(Bytes::len).sum::<usize>();
+        let mut response = Response::new(StreamBody::new(stream::iter(parts.map(|part| Ok(Frame::data(part))))).boxed_unsync());
+        response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         Some(Box::new(response))
     }
@@ -81,7 +86,7 @@ impl Routes {
         listen: &Address,
         options: &Options,
     ) -> Result<Self, Failure> {
-        let mut apps = Vec::new();
+        let mut apps = RouteTable::default();
         for route in &config.routes {
             let Some(served) = guests.get(route.guest()) else { continue };
             let (guest, api) = (served.handler(), served.api().cloned());
@@ -89,7 +94,7 @@ impl Routes {
             let open = |name| options.cache.open(&served.tenant().current_policy().route_caches(&runtime.caches()), config, name);
             let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(HttpGuest::clone(guest)));
             let (name, guest) = (route.guest().into(), Arc::clone(guest));
-            apps.push(Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached, access, api }));
+            apps.insert(route, Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached, access, api }));
         }
         Ok(Self {
             apps,
@@ -100,14 +105,12 @@ impl Routes {
     }
 
     pub(super) fn digests(&self) -> Digests {
-        self.apps.iter().map(|app| (Arc::clone(&app.name), app.guest.digest())).collect()
+        self.apps.values().iter().map(|app| (Arc::clone(&app.name), app.guest.digest())).collect()
     }
 
     /// The guest that answers this request.
     pub(super) fn find<B>(&self, request: &Request<B>) -> Option<&Arc<App>> {
-        let (host, path) = (host_of(request), request.uri().path());
-        let matching = self.apps.iter().filter_map(|app| Some((app.route.matches(host, path)?, app)));
-        matching.max_by_key(|(rank, _)| *rank).map(|(_, app)| app)
+        self.apps.find(host_of(request), request.uri().path())
     }
 }
 

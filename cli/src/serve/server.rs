@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use bellwether::runtime::HeadLimits;
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -23,6 +24,16 @@ use super::routes::Routes;
 use super::unread_body::RequestBody;
 use super::{Options, request_metrics, request_trace};
 use crate::metrics::Readiness;
+
+/// The most requests at once on a connection of HTTP/2.
+const STREAMS: u32 = 200;
+
+/// The most unread bytes of such a request.
+const STREAM_WINDOW: u32 = 64 << 10;
+
+/// Those of all its requests. The crate h2 also counts 256 bytes for each unread frame, and ends the connection at half of this
+/// window. So unread uploads cannot use it up, and one upload cannot end the connection, even with a frame for each byte.
+const CONNECTION_WINDOW: u32 = 2 * 256 * STREAM_WINDOW + STREAMS * STREAM_WINDOW;
 
 pub(super) struct Server {
     routes: RwLock<Arc<Routes>>,
@@ -53,8 +64,9 @@ impl Server {
         request_metrics::describe();
         let mut http = auto::Builder::new(TokioExecutor::new());
         // The activity of a connection also ends a head that does not arrive, and costs no timer for each request.
-        http.http1().header_read_timeout(None);
-        http.http2().timer(TokioTimer::new());
+        http.http1().header_read_timeout(None).max_headers(HeadLimits::FIELDS).max_buf_size(HeadLimits::ON_THE_WIRE as usize);
+        http.http2().timer(TokioTimer::new()).max_header_list_size(HeadLimits::ON_THE_WIRE).max_concurrent_streams(STREAMS);
+        http.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
         let (draining, of_listener) = watch::channel(None);
         readiness.set(true);
         let server = Arc::new(Self {
@@ -154,7 +166,7 @@ impl Connection {
     /// The record begins before the future, which hyper drops unpolled if the client has left already.
     fn answer(self: Arc<Self>, mut request: Request<Incoming>) -> impl Future<Output = Result<Answer, Infallible>> {
         let (Server { access_log, has_metrics, .. }, routes) = (&*self.server, self.server.routes());
-        let is_http1 = request.version() != Version::HTTP_2;
+        let (is_http1, fits) = (request.version() != Version::HTTP_2, HeadLimits::admit(request.headers()));
         let client = self.peer.mark(&mut request, &routes.trusted_proxies);
         let app = routes.find(&request).cloned();
         let (span, trace) = request_trace::begin(&mut request, client, app.as_ref().map(|app| app.path.as_str()));
@@ -164,12 +176,15 @@ impl Connection {
             Box::new(RequestRecord::new(guest, log, span.clone(), Arc::clone(&self.activity)))
         });
         let is_plugin = app.as_ref().is_some_and(|app| app.is_plugin());
-        let own_answer = app.as_ref().and_then(|app| app.own_answer(&mut request));
+        let own_answer = match &app {
+            _ if !fits => Some(Box::new(plain_response(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE))),
+            app => app.as_ref().and_then(|app| app.own_answer(&mut request)),
+        };
         let (request, watch) = self.activity.begin(request.map(|body| RequestBody::new(body, is_plugin)));
         async move {
             let mut response = match (&app, own_answer) {
                 (_, Some(response)) => *response,
-                (None, _) => no_route(),
+                (None, _) => plain_response(StatusCode::NOT_FOUND),
                 (Some(app), None) => match &app.cached {
                     None => {
                         // Boxed, because it is large, and each hit of a cache would copy it too.
@@ -194,9 +209,9 @@ impl Connection {
     }
 }
 
-fn no_route() -> Response<AnyBody> {
-    let body = Full::from("Not Found\n").map_err(|never| match never {}).boxed_unsync();
-    let mut response = Response::new(body);
-    *response.status_mut() = StatusCode::NOT_FOUND;
+fn plain_response(status: StatusCode) -> Response<AnyBody> {
+    let body = Full::from(format!("{}\n", status.canonical_reason().unwrap_or_default()));
+    let mut response = Response::new(body.map_err(|never| match never {}).boxed_unsync());
+    *response.status_mut() = status;
     response
 }

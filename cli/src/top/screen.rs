@@ -15,7 +15,7 @@ use ratatui::widgets::{Block, BorderType, Padding, Paragraph, RenderDirection, R
 use super::activity::{Activity, History, Waits};
 use super::lock_list::{LockList, rough_time};
 use crate::held_locks::TITLES;
-use crate::{output, time};
+use crate::time;
 
 /// The least widths of a tile and of a table of metrics.
 const TILE_WIDTH: u16 = 19;
@@ -327,7 +327,7 @@ fn draw_locks(frame: &mut Frame, area: Rect, list: &mut LockList, interval: Dura
 
 /// A text from outside this program, which must not act on the terminal. No window is as wide as its limit.
 fn text(text: &str) -> Span<'static> {
-    output::cell(text).chars().take(1000).collect::<String>().into()
+    bellwether::printable::name(text).chars().take(1000).collect::<String>().into()
 }
 
 fn cells(count: usize) -> u16 {

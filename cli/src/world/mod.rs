@@ -1,13 +1,10 @@
 //! A world of WIT: what a plugin exports, and what it imports from its platform.
 
-use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
+use std::collections::HashSet;
+
 use wit_bindgen_core::wit_parser::{self, IndexMap, Resolve, Type, TypeDefKind, WorldId, WorldItem, WorldKey};
 
-pub(crate) use self::files::{WitFiles, WorldOptions};
-pub(crate) use self::text::quoted;
-
-mod contract;
-mod files;
+mod limits;
 mod text;
 
 /// A world, with all the packages that it uses.
@@ -29,13 +26,10 @@ pub(crate) struct Function<'a> {
 pub(crate) type Items = IndexMap<WorldKey, WorldItem>;
 
 impl World {
-    /// The world that a built component has. An error continues a sentence about the component.
-    pub(crate) fn of_component(bytes: &[u8]) -> Result<Self, String> {
-        match decode(bytes) {
-            Ok(DecodedWasm::Component(resolve, id)) => Ok(Self { resolve, id }),
-            Ok(DecodedWasm::WitPackage(..)) => Err("is a package of WIT without code: give a built component".to_owned()),
-            Err(why) => Err(format!("has imports or exports that WIT cannot describe: {why:#}")),
-        }
+    /// An error continues a sentence about the world or its component.
+    pub(crate) fn new(resolve: Resolve, id: WorldId) -> Result<Self, String> {
+        let world = Self { resolve, id };
+        limits::check(&world).map(|()| world)
     }
 
     /// Its name with that of its package.
@@ -132,7 +126,18 @@ impl World {
 
     /// Whether a type, or one of its parts at any depth, passes the test.
     pub(crate) fn contains(&self, ty: Type, test: &impl Fn(Type) -> bool) -> bool {
-        test(ty) || self.parts(ty).into_iter().any(|part| self.contains(part, test))
+        self.with_parts(vec![ty]).any(test)
+    }
+
+    /// These types with all their parts, each once, and without aliases.
+    fn with_parts(&self, mut open: Vec<Type>) -> impl Iterator<Item = Type> {
+        let mut found = HashSet::new();
+        open.reverse();
+        std::iter::from_fn(move || {
+            let ty = std::iter::from_fn(|| open.pop()).map(|ty| self.dealias(ty)).find(|ty| found.insert(*ty))?;
+            open.extend(self.parts(ty).into_iter().rev());
+            Some(ty)
+        })
     }
 
     /// A resource of this type, if each value has one. `none` and an empty list have none.
@@ -194,16 +199,7 @@ impl Function<'_> {
 
     /// The types of its parameters and its result with all their parts, each once.
     pub(crate) fn types(&self) -> Vec<Type> {
-        let mut found = Vec::new();
-        let mut open: Vec<_> = self.wit.parameter_and_result_types().collect();
-        open.reverse();
-        while let Some(ty) = open.pop().map(|ty| self.world.dealias(ty)) {
-            if !found.contains(&ty) {
-                found.push(ty);
-                open.extend(self.world.parts(ty).into_iter().rev());
-            }
-        }
-        found
+        self.world.with_parts(self.wit.parameter_and_result_types().collect()).collect()
     }
 
     /// The first of its types that is neither [plain](World::is_plain) nor a resource, such as a stream.
@@ -224,6 +220,7 @@ impl World {
     pub(crate) fn of_text(text: &str) -> Self {
         let mut resolve = Resolve::default();
         let package = resolve.push_source("test.wit", text).unwrap();
-        Self { id: resolve.select_world(&[package], None).unwrap(), resolve }
+        let id = resolve.select_world(&[package], None).unwrap();
+        Self::new(resolve, id).unwrap()
     }
 }

@@ -1,11 +1,16 @@
 //! Types and functions as WIT writes them, and examples of their values as WAVE writes them.
 
+use std::cell::Cell;
+
 use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind};
 
 use super::{Function, World};
 
 /// The words of WAVE. A case with such a name needs a `%` before it.
 const KEYWORDS: [&str; 8] = ["true", "false", "some", "none", "ok", "err", "inf", "nan"];
+
+/// The most values in an example.
+const MAX_EXAMPLE: usize = 1_000;
 
 impl Function<'_> {
     /// `sell: func(show: string) -> u32`
@@ -70,18 +75,26 @@ impl World {
         Some(format!("{} {} {{ {members} }}", kind.as_str(), self.type_name(ty)))
     }
 
-    /// A value without a resource.
+    /// A value without a resource. A very long one is shortened.
     pub(crate) fn example(&self, ty: Type) -> String {
+        self.example_within(ty, &Cell::new(MAX_EXAMPLE))
+    }
+
+    fn example_within(&self, ty: Type, values: &Cell<usize>) -> String {
+        if values.replace(values.get().saturating_sub(1)) == 0 {
+            return "…".to_owned();
+        }
+        let example = |ty| self.example_within(ty, values);
         let label = |name: &str| if KEYWORDS.contains(&name) { format!("%{name}") } else { name.to_owned() };
         let is_text = |ty: Option<Type>| ty.and_then(|ty| self.needed_resource(ty)).is_none();
-        let payload = |ty: Option<Type>| ty.map(|ty| self.example(ty));
-        let parts = || list(self.parts(ty).into_iter().map(|part| self.example(part)));
+        let payload = |ty: Option<Type>| ty.map(example);
+        let parts = || list(self.parts(ty).into_iter().map(example));
         match (self.dealias(ty), self.kind(ty)) {
             (Type::Bool, _) => "true".to_owned(),
             (Type::String, _) => "\"text\"".to_owned(),
             (Type::Char, _) => "'a'".to_owned(),
             (_, Some(TypeDefKind::Record(record))) => {
-                format!("{{{}}}", list(record.fields.iter().map(|field| format!("{}: {}", field.name, self.example(field.ty)))))
+                format!("{{{}}}", list(record.fields.iter().map(|field| format!("{}: {}", field.name, example(field.ty)))))
             }
             (_, Some(TypeDefKind::Variant(variant))) => {
                 let cases = variant.cases.iter().filter(|case| is_text(case.ty));
@@ -100,11 +113,6 @@ impl World {
             _ => "1".to_owned(),
         }
     }
-}
-
-/// An example as one word of a shell.
-pub(crate) fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 fn with_payload(case: &str, payload: Option<String>) -> String {

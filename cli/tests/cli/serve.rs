@@ -15,11 +15,14 @@ use crate::metrics::{free_port, scrape};
 use crate::shared::component;
 use crate::support::{before_default_timeouts, bellwether, finish, redis, run, until};
 
+mod awkward_texts;
 mod clients;
 mod disconnects;
 mod encryption;
 mod handlers;
+mod http2;
 mod http_cache;
+mod limits;
 mod migrations;
 mod outgoing;
 mod refusals;

@@ -1,7 +1,7 @@
 //! Reads the outline of a component: its types, imports and exports, and the notes of the tools that built it.
 //!
-//! The file can be hostile, and this runs in the process of the host. So the work and the memory are proportional to what is read, nothing
-//! follows a number in the file without a limit, and whatever is beyond a limit is left to the compiler, which runs in a process of its own.
+//! The file can be hostile, and this runs in the process of the host, before anything else reads it. So the work and the memory are
+//! proportional to what is read, and nothing follows a number in the file without a limit. Only a process of its own validates the file.
 
 use std::collections::HashMap;
 
@@ -12,6 +12,7 @@ use wasmparser::{
 };
 
 use super::{ComponentInfo, Import, ImportContent, Language};
+use crate::printable;
 
 /// The most imports, and the most exports. Components of large applications have a hundred.
 const MAX_NAMES: usize = 10_000;
@@ -19,8 +20,15 @@ const MAX_NAMES: usize = 10_000;
 /// The largest section of types that is read, in bytes. Those of real components have some KiB. Types take a hundred times their size in memory.
 const MAX_TYPES: usize = 256 << 10;
 
-/// The most levels of types within types that are read, as the parser calls itself for each. Real components have three.
+/// The most levels of components within components, and of types within types, as parsers call themselves for each. Real components
+/// have three.
 const MAX_LEVELS: usize = 100;
+
+/// The most sections, with those of all modules. A component has about five for each function that it imports or exports.
+const MAX_SECTIONS: usize = 100_000;
+
+/// The most bytes of types, imports, exports and instances, outside of modules. Those of an interpreter have some 100 KiB.
+const MAX_DECLARATIONS: usize = 4 << 20;
 
 /// The most tools that are listed.
 const MAX_TOOLS: usize = 20;
@@ -43,16 +51,17 @@ impl ComponentInfo {
             _ => return Err(format!("is not WebAssembly: {HOW}")),
         };
         let mut outline = Outline::new(bytes);
-        if is_module {
-            outline.producers.add_module(bytes);
-        } else {
-            sections(bytes, &mut |payload, nested| outline.add_section(payload, nested)).map_err(|damage| match damage {
-                Damage::At { offset, why } => {
-                    format!("is damaged or cut off ({why}, at byte {offset}): copy it or build it again")
-                }
-                Damage::TooMany(what) => format!("has more than {MAX_NAMES} {what}: build it with fewer"),
-            })?;
-        }
+        let read = Extent::default().add(bytes, is_module, 1).and_then(|()| {
+            if is_module {
+                outline.producers.add_module(bytes);
+                return Ok(());
+            }
+            sections(bytes, &mut |payload, nested| outline.add_section(payload, nested))
+        });
+        read.map_err(|damage| match damage {
+            Damage::At { offset, why } => format!("is damaged or cut off ({why}, at byte {offset}): copy it or build it again"),
+            Damage::TooMany(max, what) => format!("has more than {max} {what}: build it with fewer"),
+        })?;
         let Outline { imports, exports, may_export_async, producers, .. } = outline;
         Ok(Self {
             is_module,
@@ -69,7 +78,7 @@ impl ComponentInfo {
 /// Why a file cannot be read.
 enum Damage {
     At { offset: u64, why: String },
-    TooMany(&'static str),
+    TooMany(usize, &'static str),
 }
 
 impl From<wasmparser::Error> for Damage {
@@ -109,6 +118,38 @@ fn sections<'a>(mut bytes: &'a [u8], visit: &mut dyn FnMut(Payload<'a>, &'a [u8]
     }
 }
 
+/// What a file has so far of the things that have a limit.
+#[derive(Default)]
+struct Extent {
+    sections: usize,
+    declarations: usize,
+}
+
+impl Extent {
+    /// Adds a module or a component with all that is within it. Damage is left to later readers.
+    fn add(&mut self, part: &[u8], is_module: bool, level: usize) -> Result<(), Damage> {
+        let read = sections(part, &mut |payload, nested| {
+            self.sections += 1;
+            within(self.sections, MAX_SECTIONS, "sections")?;
+            match (&payload, payload.as_section()) {
+                (Payload::ModuleSection { .. } | Payload::ComponentSection { .. }, _) => {
+                    within(level, MAX_LEVELS, "levels of components")?;
+                    self.add(nested, Parser::is_core_wasm(nested), level + 1)
+                }
+                (Payload::CustomSection(_), _) | (_, None) => Ok(()),
+                _ if is_module => Ok(()),
+                (_, Some((_, range))) => {
+                    self.declarations += range.len();
+                    within(self.declarations, MAX_DECLARATIONS, "bytes of types, imports and exports")?;
+                    let types = part.get(range).filter(|_| matches!(payload, Payload::ComponentTypeSection(_)));
+                    within(types.map_or(0, most_levels), MAX_LEVELS, "types of instances or components within other types")
+                }
+            }
+        });
+        read.or_else(|damage| if matches!(damage, Damage::At { .. }) { Ok(()) } else { Err(damage) })
+    }
+}
+
 /// What was found so far.
 struct Outline<'a> {
     file: &'a [u8],
@@ -139,7 +180,7 @@ impl<'a> Outline<'a> {
             Payload::ComponentImportSection(imports) => {
                 for import in imports {
                     let import = import?;
-                    check_count(&self.imports, "imports")?;
+                    within(self.imports.len() + 1, MAX_NAMES, "imports")?;
                     let content = match import.ty {
                         ComponentTypeRef::Instance(ty) => self.instances.get(&u64::from(ty)).cloned(),
                         ComponentTypeRef::Type(_) => Some(ImportContent::default()),
@@ -152,7 +193,7 @@ impl<'a> Outline<'a> {
             Payload::ComponentExportSection(exports) => {
                 for export in exports {
                     let export = export?;
-                    check_count(&self.exports, "exports")?;
+                    within(self.exports.len() + 1, MAX_NAMES, "exports")?;
                     // A type is exported because a function uses it, and cannot be used alone.
                     match export.kind {
                         ComponentExternalKind::Type => self.types += 1,
@@ -172,7 +213,7 @@ impl<'a> Outline<'a> {
         let first = self.types;
         self.types = first.saturating_add(u64::from(types.count()));
         let bytes = self.file.get(types.range()).unwrap_or_default();
-        if bytes.len() > MAX_TYPES || most_levels(bytes) > MAX_LEVELS || self.instances.len() > MAX_NAMES {
+        if bytes.len() > MAX_TYPES || self.instances.len() > MAX_NAMES {
             self.may_export_async = true;
             return Ok(());
         }
@@ -238,8 +279,8 @@ fn content(items: &[InstanceTypeDeclaration<'_>]) -> ImportContent {
     content
 }
 
-fn check_count<T>(known: &[T], what: &'static str) -> Result<(), Damage> {
-    if known.len() < MAX_NAMES { Ok(()) } else { Err(Damage::TooMany(what)) }
+fn within(count: usize, max: usize, what: &'static str) -> Result<(), Damage> {
+    if count <= max { Ok(()) } else { Err(Damage::TooMany(max, what)) }
 }
 
 /// What the tools that built a component say about it.
@@ -283,8 +324,8 @@ impl Producers {
 
     fn add(&mut self, section: &CustomSectionReader<'_>) {
         let KnownCustom::Producers(fields) = section.as_known() else { return };
-        for field in fields.into_iter().map_while(Result::ok) {
-            for value in field.values.into_iter().map_while(Result::ok) {
+        for field in fields.into_iter().map_while(Result::ok).take(3) {
+            for value in field.values.into_iter().map_while(Result::ok).take(MAX_TOOLS) {
                 let (list, text) = match field.name {
                     "language" => (&mut self.languages, shortened(value.name)),
                     _ => (&mut self.tools, shortened(format!("{} {}", value.name, value.version).trim_end())),
@@ -314,10 +355,7 @@ impl Producers {
     }
 }
 
-/// A text of the file, with a limit on its length.
+/// A text of the file, as it can be printed.
 fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MAX_TEXT) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
+    printable::short_line(text, MAX_TEXT)
 }

@@ -118,7 +118,7 @@ fn hostile_component_does_not_exhaust_the_stack_or_the_memory() {
     let with = |content: &[u8]| [b"\0asm\x0d\0\x01\0".to_vec(), large_section(7, content)].concat();
     // Types within types: instance types of one item each, which is the next type.
     let nested = [&[0x01][..], &[0x42, 0x01, 0x01].repeat(1_000_000)].concat();
-    assert_eq!(ComponentInfo::parse(&with(&nested)).unwrap().kind(), ComponentKind::Empty);
+    assert!(ComponentInfo::parse(&with(&nested)).unwrap_err().contains("more than 100 types of instances"));
     // As many levels as are read, on the small stack of a thread for blocking work.
     let levels = [&[0x01][..], &[0x42, 0x01, 0x01].repeat(99), &[0x42, 0x00]].concat();
     let read = std::thread::Builder::new().stack_size(1 << 20).spawn(move || ComponentInfo::parse(&with(&levels))).unwrap();

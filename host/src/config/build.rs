@@ -12,7 +12,7 @@ use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
 use super::store::ConfiguredStore;
 use super::units::{OrNone, Size, Time};
-use super::{BearerTokens, Config, FixedSettings, file, isolation};
+use super::{BearerTokens, Config, FixedSettings, RouteTable, file, isolation};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
@@ -131,7 +131,7 @@ fn http_config(
     }
     let trusted_proxies = http.trusted_proxies.iter().map(|text| text.parse()).collect::<Result<Vec<TrustedProxy>, _>>();
     let trusted_proxies = trusted_proxies.map_err(|why| Refused::from(why).within("http.trusted_proxies"))?;
-    let mut known: Vec<HttpRoute> = Vec::new();
+    let (mut known, mut table, mut kinds) = (Vec::new(), RouteTable::default(), BTreeMap::new());
     for file::Route { host, path, guest, plugin, cache } in http.routes {
         let within = |why: Refused| why.within("http.route");
         if !guests.contains_key(&guest) {
@@ -150,14 +150,14 @@ fn http_config(
                 "keeps no result of a plugin: leave it out, and cache inside the plugin",
             )));
         }
-        if known.iter().any(|other| other.guest() == route.guest() && other.is_plugin() != plugin) {
+        if kinds.insert(route.guest().to_owned(), plugin) == Some(!plugin) {
             return Err(within(Refused::Field(
                 "plugin",
                 "differs between two routes of one guest: give it to both, or to neither",
             )));
         }
-        if let Some(other) = known.iter().find(|other| other.is_like(&route)) {
-            let what = format!("the guests {:?} and {:?}", other.guest(), route.guest());
+        if let Some(other) = table.insert(&route, route.guest().to_owned()) {
+            let what = format!("the guests {other:?} and {:?}", route.guest());
             let why = "have the same host and path: give one of them another".to_owned();
             return Err(within(Error::from(Invalid::Config { what, why }).into()));
         }

@@ -82,24 +82,16 @@ impl FromStr for TrustedProxy {
 /// An entry `[[http.route]]`: the requests that a guest answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpRoute {
-    host: Host,
+    pub(super) host: Host,
     /// Segments without the slashes around them.
-    path: Vec<String>,
+    pub(super) path: Vec<String>,
     guest: String,
     pub(super) is_plugin: bool,
     cache: Option<String>,
 }
 
-/// How well a route matches a request. The greatest wins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RouteMatch {
-    /// That of the host counts more than that of the path.
-    host: usize,
-    path: usize,
-}
-
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Host {
+pub(super) enum Host {
     Any,
     /// `.example.com` for `*.example.com`.
     Below(String),
@@ -174,20 +166,6 @@ impl HttpRoute {
     pub fn cache(&self) -> Option<&str> {
         self.cache.as_deref()
     }
-
-    /// How well this route matches a request for this host, with or without a port, and path. `None` if it is not meant.
-    #[must_use]
-    pub fn matches(&self, host: &str, path: &str) -> Option<RouteMatch> {
-        let mut asked = segments(path);
-        let is_below = self.path.iter().all(|segment| asked.next() == Some(segment));
-        let host = self.host.matches(host).filter(|_| is_below)?;
-        Some(RouteMatch { host, path: self.path.len() })
-    }
-
-    /// Whether both match the same requests.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
-        (&self.host, &self.path) == (&other.host, &other.path)
-    }
 }
 
 impl Host {
@@ -203,20 +181,9 @@ impl Host {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         Ok(if text.starts_with("*.") { Self::Below(format!(".{name}")) } else { Self::Exact(name) })
     }
-
-    /// How well it matches: the longer, the better.
-    fn matches(&self, host: &str) -> Option<usize> {
-        let port = host.rfind(':').filter(|at| !host[*at..].contains(']'));
-        let host = host[..port.unwrap_or(host.len())].trim_end_matches('.').to_ascii_lowercase();
-        match self {
-            Self::Any => Some(0),
-            Self::Below(end) => (host.len() > end.len() && host.ends_with(end)).then_some(end.len()),
-            Self::Exact(name) => (host == *name).then_some(usize::MAX),
-        }
-    }
 }
 
-fn segments(path: &str) -> impl Iterator<Item = &str> {
+pub(super) fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|segment| !segment.is_empty())
 }
 
@@ -225,40 +192,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use super::*;
-
-    fn route(host: &str, path: &str) -> HttpRoute {
-        HttpRoute::new(Some(host).filter(|host| !host.is_empty()), Some(path), format!("{host}{path}"), None).unwrap()
-    }
-
-    #[test]
-    fn most_specific_route_wins() {
-        let routes = [
-            route("", "/"),
-            route("", "/shop/"),
-            route("*.example.com", "/"),
-            route("*.eu.example.com", "/"),
-            route("www.example.com", "/"),
-            route("www.example.com", "/shop/cart"),
-            route("[::1]", "/"),
-        ];
-        for (host, path, expected) in [
-            ("other.org", "/", "/"),
-            ("other.org:8080", "/shop", "/shop/"),
-            ("other.org", "/shop/pears", "/shop/"),
-            ("other.org", "/shopping", "/"),
-            ("example.com", "/", "/"),
-            ("API.Example.com:443", "/shop", "*.example.com/"),
-            ("api.eu.example.com", "/", "*.eu.example.com/"),
-            ("www.example.com.", "/shop", "www.example.com/"),
-            ("www.example.com", "/shop//cart/7", "www.example.com/shop/cart"),
-            ("[::1]:8080", "/", "[::1]/"),
-            ("[::2]:8080", "/", "/"),
-        ] {
-            let best = routes.iter().filter_map(|route| Some((route.matches(host, path)?, route))).max_by_key(|(rank, _)| *rank);
-            assert_eq!(best.unwrap().1.guest(), expected, "{host} {path}");
-        }
-        assert_eq!(route("a.example.com", "/").matches("b.example.com", "/"), None);
-    }
 
     #[test]
     fn route_that_is_no_host_or_path_is_refused() {

@@ -1,6 +1,6 @@
 //! The rules that keep the guests of a configuration apart. Each rule needs more than one table.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::build::Refused;
 use super::{ConfiguredGuest, HttpRoute};
@@ -82,8 +82,8 @@ pub(super) fn check_tokens(guests: &Guests) -> Result<(), Refused> {
 /// Refuses a guest that would store plain values, although its file names keys in `[guest]`. Keys are secrets, so it does not inherit
 /// them.
 pub(super) fn check_encryption(guests: &Guests, routes: &[HttpRoute]) -> Result<(), Refused> {
-    let has_http_cache = |name: &str| routes.iter().any(|route| route.cache().is_some() && route.guest() == name);
-    let stores_values = |guest: &&ConfiguredGuest| !guest.policy.grant.caches.is_empty() || has_http_cache(&guest.name);
+    let cached: HashSet<_> = routes.iter().filter(|route| route.cache().is_some()).map(HttpRoute::guest).collect();
+    let stores_values = |guest: &&ConfiguredGuest| !guest.policy.grant.caches.is_empty() || cached.contains(&*guest.name);
     let Some(guest) = guests.values().filter(|guest| !guest.states_encryption).find(stores_values) else { return Ok(()) };
     let why = "is missing, and a guest with a name does not get the keys of `[guest]`: give it keys, or write `encryption = \"none\"` to \
                store its values unencrypted. The keys of `[cache]` apply to all guests";

@@ -22,6 +22,7 @@ mod http;
 mod isolation;
 mod owners;
 mod registries;
+mod route_table;
 mod schema;
 mod secret;
 mod store;
@@ -30,9 +31,11 @@ mod units;
 
 pub use fixed::FixedSettings;
 pub use guests::ConfiguredGuest;
-pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, RouteMatch, TrustedProxy};
+pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 #[doc(hidden)]
 pub use owners::ConfiguredOwners;
+#[doc(hidden)]
+pub use route_table::RouteTable;
 pub use token::BearerTokens;
 
 /// The configuration version that this program supports.

@@ -4,7 +4,9 @@
 pub(crate) mod budget;
 mod code_cache;
 mod code_eviction;
+mod compile_limits;
 mod compiled;
+mod compiler_process;
 mod config;
 mod epoch_ticker;
 mod footprint;
@@ -22,7 +24,10 @@ mod without_async;
 
 pub use code_cache::CodeCache;
 pub(crate) use code_cache::OpenCodeCache;
+pub use compile_limits::CompileLimits;
+pub(crate) use compile_limits::too_large;
 pub(crate) use compiled::CompiledComponent;
+pub use compiler_process::{compiler_process, compiler_process_with};
 pub(crate) use config::{GUEST_STACK, Target};
 pub(crate) use epoch_ticker::{EpochTicker, KeepTicking, ShortWork};
 pub(crate) use footprint::{Footprint, INSTANCES, MEMORIES};
@@ -32,8 +37,8 @@ pub(crate) use part_compiler::PartCompiler;
 pub(crate) use replaceable::Replaceable;
 pub(crate) use shared_code::SharedCode;
 pub(crate) use threads::check_for_thread;
-pub use trial::{CompileLimits, compiler_process};
-pub(crate) use trial::{compile_within, too_large};
+pub use trial::ReadingTrial;
+pub(crate) use trial::compile_within;
 
 /// Whether wasmtime refused a copy out of an instance as too large. It has no public type for this error.
 pub(crate) fn out_of_hostcall_fuel(error: &wasmtime::Error) -> bool {

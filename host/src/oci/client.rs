@@ -20,8 +20,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::{SocksV4, SocksV5, Tunnel};
-use hyper_util::client::legacy::connect::{Connected, HttpConnector};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
@@ -33,7 +33,7 @@ use url::Url;
 
 use super::faults;
 use crate::error::RegistryFault;
-use crate::util::link::Link;
+use crate::util::link::{IsProxied, Link};
 
 /// It includes the proxy's answer, and the handshake of TLS.
 const CONNECT_TIME: Duration = Duration::from_secs(10);
@@ -161,7 +161,7 @@ impl Response {
 type ConnectError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A connection to a host or to a proxy. Only the latter can have TLS at this level.
-type Stream = TokioIo<Link<TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>>>;
+type Stream = TokioIo<Link<TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>, IsProxied>>;
 
 /// Opens a complete connection within [`CONNECT_TIME`].
 #[derive(Clone)]
@@ -207,8 +207,7 @@ impl Route {
     async fn connect(self, target: Uri) -> Result<Stream, ConnectError> {
         // The requests that a proxy reads have to name their host.
         let link = |stream, is_proxied| -> Stream {
-            let describe: fn(&_) -> _ = if is_proxied { |_| Connected::new().proxy(true) } else { |_| Connected::new() };
-            TokioIo::new(Link { stream: TokioIo::new(stream), describe, on_read: |_| () })
+            TokioIo::new(Link { stream: TokioIo::new(stream), watcher: IsProxied(is_proxied) })
         };
         let Some(proxy) = self.proxies.intercept(&target) else { return Ok(link(tcp().call(target).await?.into(), false)) };
         let (address, mut to_proxy) = (proxy.uri().clone(), HttpsConnector::from((tcp(), self.tls)));

@@ -149,6 +149,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn manifest_has_a_limit_on_its_size() {
+        let layer = json!({ "mediaType": LAYER, "digest": format!("sha256:{}", ComponentDigest::of(b"")), "size": 7 });
+        let of = |spaces| Layer::of((json!({ "layers": [layer] }).to_string() + &" ".repeat(spaces)).as_bytes());
+        assert!(of(4_190_000).is_ok() && matches!(of(40_000_000), Err(RegistryFault::NoComponent(why)) if why.contains("4 MiB")));
+    }
+
+    #[test]
     fn manifest_needs_exactly_one_component() {
         let digest = ComponentDigest::of(b"");
         let of = |types: &[&str]| {

@@ -12,6 +12,7 @@ use wasmtime_wasi::I32Exit;
 
 use crate::engine::out_of_hostcall_fuel;
 use crate::error::{Denied, NoRoom, SpentQuota, TenantClosed};
+use crate::printable;
 
 /// Why a guest did not end by itself. In all cases its locks are released in the background.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
@@ -319,7 +320,7 @@ impl GuestError {
             return Self::Platform { guest: guest.to_owned(), error: error.clone() };
         }
         let guest = guest.to_owned();
-        let backtrace = trap.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::to_string).unwrap_or_default();
+        let backtrace = trap.downcast_ref::<WasmBacktrace>().map(printable::backtrace).unwrap_or_default();
         let message = if printed.is_empty() { message(trap) } else { format!("{}; it printed: {printed}", message(trap)) };
         match refusal.filter(|_| !is_unrelated_panic(printed)) {
             Some(MemoryRefusal::Limit(max)) => Self::Memory { guest, max, message, backtrace },
@@ -353,6 +354,6 @@ fn message(trap: &wasmtime::Error) -> String {
     }
     match trap.downcast_ref::<Trap>() {
         Some(trap) => trap.to_string(),
-        None => trap.root_cause().to_string(),
+        None => printable::short_line(&trap.root_cause().to_string(), printable::MAX_TEXT),
     }
 }

@@ -53,6 +53,8 @@ mod wasi;
 pub use crate::account::{Budget, TenantQuotas, Usage};
 pub use crate::component_info::{ComponentDigest, ComponentInfo, ComponentKind, Language, Need};
 pub use crate::engine::compiler_process;
+#[doc(hidden)]
+pub use crate::engine::{ReadingTrial, compiler_process_with};
 pub use crate::guest::{CallLimits, Caller};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
 pub use crate::system::priority::{GuestPriority, set_guest_priority};
@@ -67,7 +69,7 @@ pub use error::{GuestError, PlatformError};
 pub use guest::Guest;
 #[cfg(feature = "http")]
 #[doc(hidden)]
-pub use http::problem_response;
+pub use http::{HeadLimits, problem_response};
 #[cfg(feature = "http")]
 pub use http::{HttpGuest, OutgoingBody, OutgoingError, OutgoingHttp, ResponseBody};
 pub use instance::limits::GuestMeter;

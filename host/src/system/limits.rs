@@ -69,7 +69,7 @@ pub(crate) fn counts_unused_memory() -> bool {
     }
 }
 
-/// Has the system refuse more memory to this process. Only Linux can; on macOS, the caller has to watch [`unlimited_memory`].
+/// Has the system refuse more writable memory to this process, used or not. Only Linux can.
 pub(crate) fn limit_memory(bytes: u64) -> io::Result<()> {
     cfg_select! {
         target_os = "linux" => {
@@ -82,9 +82,12 @@ pub(crate) fn limit_memory(bytes: u64) -> io::Result<()> {
     }
 }
 
-/// The bytes of this process that [`limit_memory`] does not cover, compressed pages included. Only macOS tells them.
-pub(crate) fn unlimited_memory() -> u64 {
+/// The bytes that this process uses, with those that are swapped or compressed. 0 if the system does not tell them.
+pub(crate) fn used_memory() -> u64 {
     cfg_select! {
+        target_os = "linux" => {
+            ["VmRSS:", "VmSwap:"].into_iter().filter_map(|label| number("/proc/self/status", label)).sum::<u64>() << 10
+        }
         target_os = "macos" => {
             // SAFETY: the struct has only integers, so zeros are a valid value. The call fills one struct of the version that it is
             // given, and keeps no pointer. If it fails, the zeros stay.

@@ -14,7 +14,7 @@ mod writer;
 
 /// Reads the optional argument `it`, and asserts that the reader stops when it is refused memory.
 fn read(json: &[u8], ty: &T, mut left: usize) -> Option<wasmtime::component::Val> {
-    let parameters = Parameters { names: &["it".to_owned()], types: std::slice::from_ref(ty), wants_bytes: false };
+    let parameters = Parameters { names: &["it"].into_iter().collect(), types: std::slice::from_ref(ty), wants_bytes: false };
     let mut is_refused = false;
     let arguments = reader::read(json, parameters, &mut |bytes| {
         is_refused |= bytes > left;

@@ -1,7 +1,9 @@
 //! Plugins that are called by name, with JSON.
 
+use std::time::Duration;
+
 use bellwether::guest::Grant;
-use bellwether::runtime::{AnyWorld, DynamicCallError, GuestPolicy, Plugin, PluginFunction, TenantQuotas};
+use bellwether::runtime::{AnyWorld, CallLimits, DynamicCallError, GuestPolicy, Plugin, PluginFunction, TenantQuotas};
 use bellwether::{GuestError, Runtime, Tenant};
 use bellwether_tests::component;
 use http::{Request, StatusCode, header};
@@ -55,12 +57,27 @@ async fn dynamic_results_that_are_not_read_count_for_their_tenant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dynamic_result_needs_room_in_the_quota_only_for_its_json() {
+async fn dynamic_result_counts_for_its_tenant_until_it_is_json() {
     let runtime = Runtime::builder().build().await.unwrap();
-    let (service, mut unread) = (load(&runtime).await.1.http(), Vec::new());
-    // The values of each take half of the quota, and all the JSON takes most of it.
+    let (tenant, plugin) = load(&runtime).await;
+    let (service, mut unread) = (plugin.http(), Vec::new());
+    // The values of each take half of the quota, and its JSON a sixtieth.
     for _ in 0..50 {
         unread.push(service.handle(request("zeros", r#"{"count": 200000}"#.to_owned())).await);
     }
-    assert!(unread.iter().all(|response| response.status() == StatusCode::OK));
+    let served = unread.iter().filter(|response| response.status() == StatusCode::OK).count();
+    assert!((25..=33).contains(&served), "{served}");
+    drop(unread);
+    assert_eq!(tenant.usage().memory, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dynamic_arguments_are_not_read_beyond_the_deadline() {
+    let runtime = Runtime::builder().build().await.unwrap();
+    let tenant = runtime.tenant("a", GuestPolicy::default()).unwrap();
+    let plugin: Plugin<AnyWorld> = tenant.load_plugin(component("test-json").unwrap()).await.unwrap();
+    tenant.set_policy(GuestPolicy::default().call_limits(CallLimits::default().deadline(Duration::from_millis(50)))).unwrap();
+    // Only a reader that gets to the end finds the wrong item.
+    let end = plugin.call_json("echo.bytes", format!(r#"{{"data": [{}256]}}"#, "0,".repeat(30_000_000))).await;
+    assert!(matches!(end, Err(DynamicCallError::Guest(GuestError::Deadline { .. }))), "{end:?}");
 }

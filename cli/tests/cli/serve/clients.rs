@@ -47,6 +47,20 @@ fn serve_blames_the_client_for_an_upload_that_stalls() {
     assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
 }
 
+#[test]
+fn serve_ends_an_upload_that_trickles() {
+    let serving = Serving::start(&["--timeout", "2s"]);
+    let upload = serving.send("POST", "/upload", "Content-Length: 1000000\r\n");
+    let mut trickle = upload.try_clone().unwrap();
+    std::thread::spawn(move || {
+        while trickle.write_all(b"x").is_ok() {
+            sleep(Duration::from_millis(100));
+        }
+    });
+    let answer = BufReader::new(upload).lines().next().unwrap().unwrap();
+    assert!(answer.starts_with("HTTP/1.1 408") && serving.notes().contains("less than 1 kB a second for 8s"), "{answer}");
+}
+
 /// Serves under a limit of the shell's `ulimit`.
 pub(super) fn limited(limit: &str) -> Command {
     let guest = component("test-http-0-2");

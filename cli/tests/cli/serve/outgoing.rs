@@ -15,6 +15,7 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use super::*;
 
 mod four_ways;
+mod versions;
 
 /// The streams that the backend allows for a connection of HTTP/2.
 const STREAMS: u32 = 4;
@@ -32,7 +33,16 @@ impl Backend {
         Self::with(tell)
     }
 
+    /// With TLS, it speaks only HTTP/2.
     fn with<F, B>(answer: fn(http::Request<Incoming>) -> F) -> Self
+    where
+        F: Future<Output = Result<http::Response<B>, h2::Error>> + Send + 'static,
+        B: http_body::Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
+    {
+        Self::offering(&["h2"], answer)
+    }
+
+    fn offering<F, B>(protocols: &[&str], answer: fn(http::Request<Incoming>) -> F) -> Self
     where
         F: Future<Output = Result<http::Response<B>, h2::Error>> + Send + 'static,
         B: http_body::Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
@@ -49,7 +59,7 @@ impl Backend {
         let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
         let tls = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let mut tls = tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key).unwrap();
-        tls.alpn_protocols = vec![b"h2".to_vec()];
+        tls.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let [plain, secure] = [None, Some(TlsAcceptor::from(Arc::new(tls)))].map(|tls| {
             let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
@@ -58,7 +68,7 @@ impl Backend {
                 while let Ok((stream, _)) = listener.accept().await {
                     let (tls, mut server, service) =
                         (tls.clone(), auto::Builder::new(TokioExecutor::new()), hyper::service::service_fn(answer));
-                    server.http2().max_concurrent_streams(STREAMS);
+                    server.http2().max_concurrent_streams(STREAMS).max_header_list_size(1 << 20);
                     tokio::spawn(async move {
                         match tls {
                             None => server.serve_connection(TokioIo::new(stream), service).await,
@@ -151,11 +161,11 @@ fn outgoing_get_is_sent_again_if_the_server_closes_its_idle_connections() {
 }
 
 #[test]
-fn outgoing_get_is_sent_again_if_a_server_of_http_2_has_not_begun_it() {
+fn outgoing_request_is_sent_again_if_a_server_of_http_2_has_not_begun_it() {
     let backend = Backend::start();
     let (serving, target) = (Serving::of(&mut backend.serving()), format!("https/{}/every-other", backend.secure));
     assert_eq!(fetch(&serving, &target, ""), "HTTP/2.0 [] 0");
-    assert_eq!(fetch(&serving, &target, "post: 1\r\n"), "ErrorCode::ConnectionTerminated");
+    assert_eq!(fetch(&serving, &target, "post: 3\r\n"), "HTTP/2.0 [] 3");
 }
 
 #[test]

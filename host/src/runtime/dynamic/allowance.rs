@@ -3,16 +3,22 @@
 use std::io;
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use wasmtime::component::Val;
 
 use super::DynamicCallError;
 use crate::account::{Account, MemoryShare};
 use crate::error::SpentQuota;
+use crate::lock::overload::call::TimedCall as _;
 use crate::runtime::GuestError;
+use crate::runtime::call::context::CallContext;
 use crate::runtime::loaded::Loaded;
 
 /// The tenant's count is shared among threads, so it is changed only in steps of at least this size.
 const STEP: u64 = 4096;
+
+/// The bytes between two looks at the clock.
+const LOOK: u64 = 256 << 10;
 
 /// The memory that the arguments of one call can take, and its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +57,8 @@ pub(crate) struct Allowance {
     is_before_call: bool,
     used: u64,
     counted: u64,
+    /// At this size, the clock is read again. 0 once the call is late.
+    next_look: u64,
     share: Option<MemoryShare>,
     refusal: Option<Box<SpentQuota>>,
 }
@@ -58,14 +66,14 @@ pub(crate) struct Allowance {
 impl Allowance {
     pub(super) fn new(loaded: &Loaded, limit: ValueLimit, is_before_call: bool) -> Self {
         let (account, guest) = (Arc::clone(loaded.account()), Arc::clone(&loaded.name));
-        Self { account, guest, limit, is_before_call, used: 0, counted: 0, share: None, refusal: None }
+        Self { account, guest, limit, is_before_call, used: 0, counted: 0, next_look: LOOK, share: None, refusal: None }
     }
 
     /// Adds bytes, and returns whether they are within the limit. Only [`Allowance::check`] tells of a spent quota, so call that before
     /// the next await. A value that can never fit is thus not taken for one that is worth a retry.
     pub(super) fn take(&mut self, bytes: usize) -> bool {
         self.used = self.used.saturating_add(bytes as u64);
-        if self.used > self.limit.max {
+        if self.used > self.limit.max || self.is_late() {
             return false;
         }
         if self.used - self.counted >= STEP && self.refusal.is_none() && self.account.is_metered() {
@@ -75,6 +83,15 @@ impl Allowance {
         true
     }
 
+    /// JSON is read and written in one poll, in which no timer can end the call.
+    fn is_late(&mut self) -> bool {
+        if self.used >= self.next_look {
+            let deadline = CallContext::current().and_then(|call| call.deadline());
+            self.next_look = if deadline.is_some_and(|deadline| deadline <= Instant::now()) { 0 } else { self.used + LOOK };
+        }
+        self.next_look == 0
+    }
+
     pub(super) fn give_back(&mut self, bytes: usize) {
         self.used = self.used.saturating_sub(bytes as u64);
         let surplus = self.counted.saturating_sub(self.used);
@@ -82,8 +99,11 @@ impl Allowance {
         self.share.iter_mut().for_each(|share| share.shrink(surplus));
     }
 
-    /// Why bytes were refused, if any were.
-    pub(super) fn check(&mut self) -> Result<(), DynamicCallError> {
+    /// Why bytes were refused, if any were. A call that is late waits here for the timer that ends it.
+    pub(super) async fn check(&mut self) -> Result<(), DynamicCallError> {
+        if self.next_look == 0 {
+            return std::future::pending().await;
+        }
         match self.refusal.take() {
             _ if self.used > self.limit.max && self.is_before_call => Err(DynamicCallError::ArgumentsTooLarge(self.limit)),
             _ if self.used > self.limit.max => Err(DynamicCallError::ResultTooLarge(self.limit)),
@@ -106,9 +126,9 @@ impl CountedJson {
     }
 
     #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only requests arrive in parts"))]
-    pub(crate) fn append(&mut self, part: &[u8]) -> Result<(), DynamicCallError> {
+    pub(crate) async fn append(&mut self, part: &[u8]) -> Result<(), DynamicCallError> {
         self.allowance.take(part.len());
-        self.allowance.check().map(|()| self.text.extend_from_slice(part))
+        self.allowance.check().await.map(|()| self.text.extend_from_slice(part))
     }
 }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{Component, ComponentExportIndex};
 
-use super::types::{TypeCopier, ValueType};
+use super::result_size::quarters_per_fuel;
+use super::types::{Labels, MAX_BYTES, TypeCopier, ValueType};
 
 /// A function of a plugin that can be called with JSON.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,7 +15,7 @@ pub struct PluginFunction {
     name: String,
     pub(super) interface: Option<String>,
     pub(super) function: String,
-    parameters: Vec<String>,
+    pub(super) parameters: Labels,
 }
 
 impl PluginFunction {
@@ -36,7 +37,7 @@ impl PluginFunction {
     #[doc(hidden)]
     #[must_use]
     pub fn named(functions: Vec<(Option<String>, String, Vec<String>)>) -> Vec<Option<Self>> {
-        let function = |(interface, function, parameters): (Option<String>, String, _)| {
+        let function = |(interface, function, parameters): (Option<String>, String, Vec<String>)| {
             let name = match interface.as_deref() {
                 None => function.clone(),
                 // Componentize-py leaves the function behind by which it has initialised the interpreter.
@@ -44,7 +45,7 @@ impl PluginFunction {
                 Some(name) if name.starts_with("wasi:") || name.starts_with("bellwether:") => return None,
                 Some(name) => format!("{}.{function}", name.split('@').next()?.rsplit('/').next()?),
             };
-            Some(Self { name, interface, function, parameters })
+            Some(Self { name, interface, function, parameters: parameters.into_iter().collect() })
         };
         let mut functions: Vec<_> = functions.into_iter().map(function).collect();
         let mut uses = HashMap::<String, usize>::new();
@@ -65,6 +66,8 @@ pub(super) struct Signature {
     pub(super) parameters: Vec<ValueType>,
     pub(super) result: Option<ValueType>,
     pub(super) is_async: bool,
+    /// The most memory that its result takes for each unit of wasmtime's fuel, in quarters of a byte.
+    pub(super) quarters_per_fuel: u64,
 }
 
 /// A checked build of a plugin whose world is not known in advance.
@@ -75,7 +78,7 @@ pub(super) struct Exports {
 }
 
 impl Exports {
-    pub(super) fn of(component: &Component) -> Self {
+    pub(super) fn of(component: &Component) -> wasmtime::Result<Self> {
         let mut exports = Self { component: component.clone(), functions: BTreeMap::new(), signatures: HashMap::new() };
         let (engine, ty, mut copier, mut found) = (component.engine(), component.component_type(), TypeCopier::new(), Vec::new());
         let mut add = |interface: Option<&str>, function: &str, item: ComponentItem| {
@@ -83,12 +86,11 @@ impl Exports {
             let (ComponentItem::ComponentFunc(ty), false) = (item, function.starts_with('[')) else { return None };
             let (parameters, result) =
                 (copier.copy_all(ty.params().map(|it| it.1))?, copier.copy_payload(ty.results().next()).ok()?);
-            let (names, mut own) =
-                (copier.names(ty.params().map(|it| it.0))?, copier.names(interface.into_iter().chain([function]))?);
-            let signature = Signature { parameters, result, is_async: ty.async_() };
+            let (names, _) = (copier.names(ty.params().map(|it| it.0))?, copier.names(interface.into_iter().chain([function]))?);
+            let quarters_per_fuel = quarters_per_fuel(result.as_ref());
+            let signature = Signature { parameters, result, is_async: ty.async_(), quarters_per_fuel };
             exports.signatures.insert(exports.index(interface, function)?, Arc::new(signature));
-            let function = own.pop()?;
-            found.push((own.pop(), function, names));
+            found.push((interface.map(str::to_owned), function.to_owned(), names.to_vec()));
             Some(())
         };
         for (name, item) in ty.exports(engine) {
@@ -99,9 +101,10 @@ impl Exports {
                 item => _ = add(None, name, item),
             }
         }
+        wasmtime::ensure!(!copier.is_spent(), "written out, its types take more than {} MiB: use fewer", MAX_BYTES >> 20);
         exports.functions =
             PluginFunction::named(found).into_iter().flatten().map(|it| (it.name.clone(), Arc::new(it))).collect();
-        exports
+        Ok(exports)
     }
 
     /// As in a linker, the interface can have another version that is compatible.

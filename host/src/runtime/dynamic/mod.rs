@@ -26,6 +26,7 @@ mod allowance;
 mod exports;
 mod invocation;
 mod reader;
+mod result_size;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -58,7 +59,7 @@ impl PluginWorld for AnyWorld {
     type Pre = AnyWorldPre;
 
     fn check(component: InstancePre<Host>) -> wasmtime::Result<AnyWorldPre> {
-        Ok(AnyWorldPre { exports: Arc::new(Exports::of(component.component())), component })
+        Ok(AnyWorldPre { exports: Arc::new(Exports::of(component.component())?), component })
     }
 
     fn start<'a>(pre: &'a AnyWorldPre, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<Self>> {
@@ -88,7 +89,7 @@ pub enum DynamicCallError {
     #[error("the arguments need {0}: send less, or raise the limit")]
     ArgumentsTooLarge(ValueLimit),
     /// The plugin has run, and its result exceeds a limit.
-    #[error("the result needs {0}: return less, or raise the limit")]
+    #[error("the result can need {0}: return less, or raise the limit")]
     ResultTooLarge(ValueLimit),
     /// The call was refused or ended, as a call with types can be.
     #[error(transparent)]
@@ -202,7 +203,7 @@ impl Plugin<AnyWorld> {
         let ((start, ticket), loaded) = (self.for_one_call(call).await?, self.loaded.clone());
         Ok(Box::pin(async move {
             let limit = ValueLimit::of_tenant(&loaded);
-            let (arguments, of_arguments) = match json.await.and_then(|json| target.read(json)) {
+            let (arguments, of_arguments) = match async { target.read(json.await?).await }.await {
                 Ok(read) => read,
                 Err(why) => return unless_of_guest(Err(why)),
             };
@@ -212,19 +213,19 @@ impl Plugin<AnyWorld> {
             let (live, returned) = performing.await?;
             drop(of_arguments);
             let returned = live.end_call(ticket.filter(|_| returned.is_ok()), returned);
-            unless_of_guest(returned.and_then(|returned| write(&returned, &signature, &loaded, limit)))
+            unless_of_guest(async { write(returned?, &signature, &loaded, limit).await }.await)
         }))
     }
 }
 
 impl Target {
     /// The text and its values exist at the same time, so they share one limit.
-    fn read(&self, CountedJson { text, mut allowance }: CountedJson) -> Result<(Arguments, Allowance), DynamicCallError> {
+    async fn read(&self, CountedJson { text, mut allowance }: CountedJson) -> Result<(Arguments, Allowance), DynamicCallError> {
         let Self { function, signature } = self;
         let parameters =
-            Parameters { names: function.parameters(), types: &signature.parameters, wants_bytes: signature.passes_bytes() };
+            Parameters { names: &function.parameters, types: &signature.parameters, wants_bytes: signature.passes_bytes() };
         let arguments = reader::read(&text, parameters, &mut |bytes| allowance.take(bytes));
-        allowance.check()?;
+        allowance.check().await?;
         allowance.give_back(text.len());
         Ok((arguments.map_err(|Misfit { path, why }| DynamicCallError::Argument { path, why })?, allowance))
     }
@@ -243,7 +244,7 @@ impl Target {
             return Ok(Err(GuestError::start(&loaded.name, "a build with other types has just replaced it: try again").into()));
         };
         // Wasmtime makes the result before it can be counted, so it must not exceed the tenant's memory by itself.
-        store.set_hostcall_fuel(usize::try_from(limit.max).unwrap_or(usize::MAX));
+        store.set_hostcall_fuel(usize::try_from(limit.max.saturating_mul(4) / own.quarters_per_fuel).unwrap_or(usize::MAX));
         let may_exceed_quota = loaded.account().quotas().memory.is_some() && own.result.as_ref().is_some_and(ValueType::has_list);
         let call = pin!(own.call(function, store, arguments));
         within(limit, own.is_async, if may_exceed_quota { invocation::without_pause_in_cleanup(call).await } else { call.await })
@@ -266,16 +267,21 @@ fn unless_of_guest<R>(end: Result<R, DynamicCallError>) -> Result<Result<R, Dyna
     }
 }
 
-/// Only the JSON has to find room in the quota. The values end within this poll, and the plugin has run, so a refusal would lose its result.
-fn write(
-    returned: &Returned,
+/// The values and their JSON each have the limit, and both count for the quota while they exist.
+async fn write(
+    returned: Returned,
     signature: &Signature,
     loaded: &Loaded,
     limit: ValueLimit,
 ) -> Result<CountedJson, DynamicCallError> {
+    let mut of_values = Allowance::new(loaded, limit, false);
+    if let (Returned::Value(Some(value)), true) = (&returned, loaded.account().is_metered()) {
+        of_values.take(result_size::heap_bytes(value));
+        of_values.check().await?;
+    }
     let mut json =
         CountedJson { text: Vec::with_capacity(returned.json_length()), allowance: Allowance::new(loaded, limit, false) };
     // Only the allowance can make this fail.
     let _ = returned.write(signature.result.as_ref(), &mut serde_json::Serializer::new(&mut json));
-    json.allowance.check().map(|()| json)
+    json.allowance.check().await.map(|()| json)
 }

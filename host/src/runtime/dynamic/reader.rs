@@ -4,6 +4,7 @@
 //! integer, it is skipped without recursion and then refused.
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
@@ -12,7 +13,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, M
 use serde_json::value::RawValue;
 use wasmtime::component::Val;
 
-use super::types::ValueType;
+use super::types::{Labels, ValueType};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
@@ -25,10 +26,13 @@ const MAX_F32: f64 = 3.402_823_5e38;
 /// The most characters of a client's text in an error.
 const QUOTED: usize = 64;
 
+static RESULT: LazyLock<Labels> = LazyLock::new(|| ["ok", "err"].into_iter().collect());
+static OPTION: LazyLock<Labels> = LazyLock::new(|| ["some"].into_iter().collect());
+
 /// The parameters of a function.
 #[derive(Clone, Copy)]
 pub(super) struct Parameters<'a> {
-    pub(super) names: &'a [String],
+    pub(super) names: &'a Labels,
     pub(super) types: &'a [ValueType],
     /// Whether the only parameter has bytes, which are wanted as they are.
     pub(super) wants_bytes: bool,
@@ -86,17 +90,17 @@ impl State<'_> {
     }
 
     /// The next key of an object, as its place among `names`.
-    fn key<'de, A: MapAccess<'de>>(&mut self, object: &mut A, names: &[impl AsRef<str>]) -> Result<Option<usize>, A::Error> {
+    fn key<'de, A: MapAccess<'de>>(&mut self, object: &mut A, names: &Labels) -> Result<Option<usize>, A::Error> {
         let Some(key) = object.next_key::<String>()? else { return Ok(None) };
         let unknown = || A::Error::custom(format!("it is unknown; the names here are {}", listed(names)));
-        names.iter().position(|name| name.as_ref() == key).map(Some).ok_or_else(|| self.in_field(&key, unknown()))
+        names.position(&key).map(Some).ok_or_else(|| self.in_field(&key, unknown()))
     }
 
     /// The values of all fields. An `option` can be left out.
     fn fields<'de, A: MapAccess<'de>>(
         &mut self,
         mut object: A,
-        names: &[String],
+        names: &Labels,
         types: &[ValueType],
     ) -> Result<Vec<Val>, A::Error> {
         let mut values = vec![None; names.len()];
@@ -119,7 +123,7 @@ impl State<'_> {
     fn case<'de, 't, A: MapAccess<'de>>(
         &mut self,
         mut object: A,
-        names: &[impl AsRef<str>],
+        names: &Labels,
         payload: impl Fn(usize) -> Option<&'t ValueType>,
     ) -> Result<(usize, Option<Box<Val>>), A::Error> {
         let not_one = || A::Error::custom(format!("expected exactly one of the keys {}", listed(names)));
@@ -128,7 +132,7 @@ impl State<'_> {
             Some(ty) => object.next_value_seed(Value(ty, self)).map(|value| Some(Box::new(value))),
             None => object.next_value::<Null>().map(|Null| None),
         };
-        let value = value.map_err(|why| self.in_field(names[at].as_ref(), why))?;
+        let value = value.map_err(|why| self.in_field(&names[at], why))?;
         if object.next_key::<IgnoredAny>()?.is_some() { Err(not_one()) } else { Ok((at, value)) }
     }
 
@@ -235,9 +239,12 @@ impl Value<'_, '_> {
                 while let Some(item) = state.item(&mut list, items.len(), ty)? {
                     items.push(item);
                 }
+                // Only the items have counted. The room of a short list can be four times theirs.
+                items.shrink_to_fit();
                 Some(Val::List(items))
             }
             ValueType::Tuple(types) => {
+                items.reserve_exact(types.len());
                 for ty in types {
                     let Some(item) = state.item(&mut list, items.len(), ty)? else { return Ok(None) };
                     items.push(item);
@@ -259,7 +266,7 @@ impl Value<'_, '_> {
             ValueType::Flags(names) => {
                 let mut set = Vec::new();
                 while let Some(Val::String(name)) = state.item(&mut list, set.len(), &ValueType::String)? {
-                    if !names.contains(&name) || set.contains(&name) {
+                    if names.position(&name).is_none() || set.contains(&name) {
                         return Ok(None);
                     }
                     set.push(name);
@@ -314,8 +321,8 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
                 self.1.take(text.len() / 4 * 3)?;
                 BASE64.decode(text).ok().map(|bytes| self.1.of_bytes(bytes)).transpose()?
             }
-            ValueType::Enum(names) if names.iter().any(|name| name == text) => Some(Val::Enum(self.1.own(text)?)),
-            ValueType::Variant(names, payloads) if names.iter().zip(payloads).any(|(name, ty)| name == text && ty.is_none()) => {
+            ValueType::Enum(names) if names.position(text).is_some() => Some(Val::Enum(self.1.own(text)?)),
+            ValueType::Variant(names, payloads) if names.position(text).is_some_and(|at| payloads[at].is_none()) => {
                 Some(Val::Variant(self.1.own(text)?, None))
             }
             _ => None,
@@ -357,10 +364,10 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
                 (_, None) => None,
             },
             ValueType::Result(payloads) => {
-                let (at, payload) = self.1.case(object, &["ok", "err"], |at| payloads[at].as_ref())?;
+                let (at, payload) = self.1.case(object, &RESULT, |at| payloads[at].as_ref())?;
                 Some(Val::Result(if at == 0 { Ok(payload) } else { Err(payload) }))
             }
-            ValueType::Option(inner) => Some(Val::Option(self.1.case(object, &["some"], |_| Some(&**inner))?.1)),
+            ValueType::Option(inner) => Some(Val::Option(self.1.case(object, &OPTION, |_| Some(&**inner))?.1)),
             _ => None,
         };
         self.made(value)
@@ -428,9 +435,9 @@ fn expected(ty: &ValueType) -> String {
     }
 }
 
-fn listed(names: &[impl AsRef<str>]) -> String {
+fn listed(names: &[String]) -> String {
     const SHOWN: usize = 20;
-    let shown: Vec<_> = names.iter().take(SHOWN).map(|name| format!("{:?}", name.as_ref())).collect();
+    let shown: Vec<_> = names.iter().take(SHOWN).map(|name| format!("{name:?}")).collect();
     format!("[{}{}]", shown.join(", "), if names.len() > SHOWN { ", …" } else { "" })
 }
 

@@ -7,8 +7,8 @@ use super::types::ValueType as T;
 use super::writer::Json;
 use super::*;
 
-fn names(names: &[&str]) -> Vec<String> {
-    names.iter().map(|&name| name.to_owned()).collect()
+fn names(names: &[&str]) -> types::Labels {
+    names.iter().copied().collect()
 }
 
 /// Reads `{"it": JSON}` within this many bytes.

@@ -1,6 +1,42 @@
 //! The types of WIT that JSON can express.
 
+use std::ops::Deref;
+
 use wasmtime::component::Type;
+
+/// The most bytes of the types of one build.
+pub(super) const MAX_BYTES: usize = 16 << 20;
+
+/// The names of fields, cases or parameters, in their order. A type can have thousands, so they are not searched one by one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Labels {
+    names: Box<[String]>,
+    /// Their places, in the order of the names.
+    sorted: Box<[usize]>,
+}
+
+impl Labels {
+    pub(super) fn position(&self, name: &str) -> Option<usize> {
+        self.sorted.binary_search_by_key(&name, |at| &self.names[*at]).ok().map(|found| self.sorted[found])
+    }
+}
+
+impl<S: Into<String>> FromIterator<S> for Labels {
+    fn from_iter<I: IntoIterator<Item = S>>(names: I) -> Self {
+        let names: Box<[String]> = names.into_iter().map(Into::into).collect();
+        let mut sorted: Box<[usize]> = (0..names.len()).collect();
+        sorted.sort_unstable_by_key(|at| &names[*at]);
+        Self { names, sorted }
+    }
+}
+
+impl Deref for Labels {
+    type Target = [String];
+
+    fn deref(&self) -> &[String] {
+        &self.names
+    }
+}
 
 /// The type of an argument or a result.
 #[derive(Debug, PartialEq)]
@@ -22,10 +58,10 @@ pub(super) enum ValueType {
     Bytes,
     List(Box<Self>),
     Tuple(Vec<Self>),
-    Record(Vec<String>, Vec<Self>),
-    Variant(Vec<String>, Vec<Option<Self>>),
-    Enum(Vec<String>),
-    Flags(Vec<String>),
+    Record(Labels, Vec<Self>),
+    Variant(Labels, Vec<Option<Self>>),
+    Enum(Labels),
+    Flags(Labels),
     Option(Box<Self>),
     /// The payloads of `ok` and `err`.
     Result(Box<[Option<Self>; 2]>),
@@ -47,17 +83,27 @@ impl ValueType {
 
 /// Copies the types of one build. A small component can use one type many times in the next, so the copies have a limit.
 pub(super) struct TypeCopier {
-    bytes_left: usize,
+    /// `None` beyond the limit.
+    bytes_left: Option<usize>,
 }
 
 impl TypeCopier {
     pub(super) fn new() -> Self {
-        Self { bytes_left: 8 << 20 }
+        Self { bytes_left: Some(MAX_BYTES) }
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        self.bytes_left.is_none()
+    }
+
+    fn take(&mut self, bytes: usize) -> Option<()> {
+        self.bytes_left = self.bytes_left?.checked_sub(bytes);
+        self.bytes_left.map(drop)
     }
 
     /// `None` for a type with resources, streams or the like, and beyond the limit.
     pub(super) fn copy(&mut self, ty: &Type) -> Option<ValueType> {
-        self.bytes_left = self.bytes_left.checked_sub(size_of::<ValueType>())?;
+        self.take(size_of::<ValueType>())?;
         Some(match ty {
             Type::Bool => ValueType::Bool,
             Type::S8 => ValueType::S8,
@@ -101,11 +147,7 @@ impl TypeCopier {
         ty.map(|ty| self.copy(&ty).ok_or(())).transpose()
     }
 
-    pub(super) fn names<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> Option<Vec<String>> {
-        let copy = |name: &str| {
-            self.bytes_left = self.bytes_left.checked_sub(size_of::<String>() + name.len())?;
-            Some(name.to_owned())
-        };
-        names.map(copy).collect()
+    pub(super) fn names<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> Option<Labels> {
+        names.map(|name| self.take(size_of::<(String, usize)>() + name.len()).map(|()| name)).collect()
     }
 }

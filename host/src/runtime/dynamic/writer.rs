@@ -75,8 +75,7 @@ impl Serialize for Json<'_> {
                 json.collect_map(fields.iter().enumerate().map(|(at, (name, field))| (name, self.part(at, Some(field)))))
             }
             Val::Variant(case, Some(payload)) => {
-                let at =
-                    if let Some(ValueType::Variant(names, _)) = ty { names.iter().position(|name| name == case) } else { None };
+                let at = if let Some(ValueType::Variant(names, _)) = ty { names.position(case) } else { None };
                 json.collect_map([(case, self.part(at.unwrap_or_default(), Some(payload)))])
             }
             Val::Option(Some(inner)) if matches!(**inner, Val::Option(_)) => {

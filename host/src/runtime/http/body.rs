@@ -14,14 +14,16 @@ use http::header::CONTENT_LENGTH;
 use http::response::Parts;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::disconnect::Attended;
 use super::handler::Handler;
 use crate::clock::after;
 use crate::lock::overload::call::TimedCall as _;
+use crate::printable;
 use crate::runtime::call::context::{CallContext, ResponseLimit};
+use crate::runtime::cpu::threads::at_home;
 
 /// What the bodies of one request and its handler tell each other.
 #[derive(Default)]
@@ -30,6 +32,8 @@ pub(super) struct Progress {
     is_unread: AtomicBool,
     /// Whether that body has exceeded its limit.
     pub(super) is_too_large: AtomicBool,
+    /// Whether it has arrived too slowly.
+    pub(super) is_too_slow: AtomicBool,
     /// Whether the handler has failed.
     pub(super) has_failed: AtomicBool,
     /// Whether the handler waits for the next part of the request.
@@ -70,25 +74,36 @@ impl Progress {
 
     /// Whether the handler is done with the body of the request.
     pub(super) fn is_request_over(&self) -> bool {
-        !self.is_unread.load(Relaxed) && !self.is_too_large.load(Relaxed)
+        !self.is_unread.load(Relaxed) && !self.is_too_large.load(Relaxed) && !self.is_too_slow.load(Relaxed)
     }
 }
 
-/// The body of a request, which ends with an error when it exceeds its limit.
+/// An upload can fall behind [`TIME_FOR_A_BYTE`] by this many times `http_response`.
+pub(super) const PATIENCE: u32 = 4;
+
+/// A slower upload would keep its permit for hours.
+const TIME_FOR_A_BYTE: Duration = Duration::from_millis(1);
+
+/// The body of a request, which ends with an error when it exceeds its limit or arrives too slowly.
 pub(super) struct LimitedBody<B> {
     body: Pin<Box<B>>,
     left: u64,
     max: u64,
+    /// How much longer the client can be waited for, and the most of that.
+    patience: (Duration, Duration),
+    /// Runs while the client is waited for.
+    timer: Option<Pin<Box<Sleep>>>,
     progress: Arc<Progress>,
 }
 
 impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static> LimitedBody<B> {
-    pub(super) fn wrap(body: B, max: u64, progress: &Arc<Progress>) -> WasiBody {
+    pub(super) fn wrap(body: B, max: u64, http_response: Duration, progress: &Arc<Progress>) -> WasiBody {
         if body.is_end_stream() {
             return WasiBody::default();
         }
         progress.is_unread.store(true, Relaxed);
-        WasiBody::new(Self { body: Box::pin(body), left: max, max, progress: Arc::clone(progress) })
+        let (body, most, progress) = (Box::pin(body), http_response.saturating_mul(PATIENCE), Arc::clone(progress));
+        WasiBody::new(Self { body, left: max, max, patience: (most, most), timer: None, progress })
     }
 }
 
@@ -106,8 +121,17 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let polled = self.body.as_mut().poll_frame(cx);
         self.progress.waits_for_client.store(polled.is_pending(), Relaxed);
-        let frame = ready!(polled);
-        *self.progress.read_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        let (now, (mut patience, most)) = (Instant::now(), self.patience);
+        let Poll::Ready(frame) = polled else {
+            ready!(self.timer.get_or_insert_with(|| Box::pin(at_home(|| sleep_until(after(now, patience))))).as_mut().poll(cx));
+            self.progress.is_too_slow.store(true, Relaxed);
+            return Poll::Ready(Some(Err(Error::ConnectionReadTimeout)));
+        };
+        if let Some(timer) = self.timer.take() {
+            // A handler that was busy meanwhile has not waited. It finds more than a trickle then.
+            patience = timer.deadline().saturating_duration_since(now);
+        }
+        *self.progress.read_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
         let Some(frame) = frame else {
             self.progress.is_unread.store(false, Relaxed);
             return Poll::Ready(None);
@@ -119,6 +143,7 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
             return Poll::Ready(Some(Err(Error::HttpRequestBodySize(Some(self.max)))));
         }
         self.left -= size;
+        self.patience.0 = patience.saturating_add(TIME_FOR_A_BYTE * size.try_into().unwrap_or(u32::MAX)).min(most);
         Poll::Ready(Some(Ok(frame)))
     }
 
@@ -217,7 +242,8 @@ impl GuestBody {
             Some(Err(why)) => {
                 tracing::warn!(
                     tenant = self.attended.guest.0.loaded.account().label(),
-                    "the response of a guest broke off: {why}"
+                    "the response of a guest broke off: {}",
+                    printable::short_line(&why.to_string(), printable::MAX_TEXT)
                 );
                 // The handler has given the response up, not the client. It may still have to log the reason and clean up.
                 self.attended.handler.finish();

@@ -67,6 +67,7 @@ mod body;
 mod disconnect;
 mod failure;
 mod handler;
+mod head;
 mod instance;
 mod outgoing;
 mod plugin;
@@ -77,6 +78,7 @@ use disconnect::{Attended, AwaitedHead, default_grace};
 use failure::Failure;
 pub use failure::problem_response;
 use handler::Handler;
+pub use head::HeadLimits;
 use instance::{Exchange, Instance};
 pub(super) use outgoing::{Connections, HttpClient, Outgoing, PlatformLayer, TraceHeaders};
 pub use outgoing::{OutgoingBody, OutgoingError, OutgoingHttp};
@@ -248,7 +250,7 @@ impl HttpGuest {
     /// Handles a request. Its URI or its `Host` says for which host it is. The scheme is that of an extension of the type [`Scheme`], or else
     /// that of the URI, or else `http`.
     ///
-    /// The response is 400 without a host, 408 if its body stalls, 413 for one over the limit, 503 with `Retry-After` if too many requests are
+    /// The response is 400 without a host, 408 if its body stalls or trickles, 413 for one over the limit, 503 with `Retry-After` if too many requests are
     /// handled, the handler is overloaded or the machine has no room for an instance, 504 if the
     /// handler takes too long, and 500 if it fails; the log has the reasons. If it fails after its response has begun, the body ends with an
     /// error. Dropping the future or the body ends the handler, at once or after [`disconnect_grace`](field@CallLimits::disconnect_grace).
@@ -316,7 +318,7 @@ impl HttpGuest {
         }
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let grace = disconnect_grace.unwrap_or_else(|| default_grace(request.method()));
-        let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
+        let request = request.map(|body| LimitedBody::wrap(body, max, http_response, &progress));
         let Shared { loaded, turns, departed, .. } = &*self.0;
         let route = if let Callee::Function(_, target) = &callee { target.route() } else { Route::of_request(&request) };
         let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
@@ -346,6 +348,13 @@ impl HttpGuest {
         Err(match in_time(*limit, *since, progress, handler.head(head)).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if progress.is_too_large.load(Relaxed) => Failure::too_large(max),
+            Ok(_) if progress.is_too_slow.load(Relaxed) => Failure::new(
+                StatusCode::REQUEST_TIMEOUT,
+                format!(
+                    "the client sent less than 1 kB a second for {:?} (`http_response`)",
+                    limit.saturating_mul(body::PATIENCE)
+                ),
+            ),
             Ok(Ok(Ok(response))) => return Ok(response),
             // Wasmtime also sends an error for a handler of WASI 0.2 that is ending. Its own error says more.
             Ok(Ok(Err(why))) => match why.downcast::<Failure>() {

@@ -107,7 +107,7 @@ async fn arguments(
 ) -> Result<CountedJson, DynamicCallError> {
     while let Some(frame) = body.frame().await {
         let broken = |_| DynamicCallError::Argument { path: String::new(), why: "the request broke off".to_owned() };
-        json.append(frame.map_err(broken)?.data_ref().map_or(&[], |data| data))?;
+        json.append(frame.map_err(broken)?.data_ref().map_or(&[], |data| data)).await?;
     }
     if !attendance.begin_handler() {
         // The server is about to cancel this call.

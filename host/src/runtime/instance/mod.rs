@@ -20,6 +20,7 @@ use super::{GuestError, GuestRun, PlatformError, metrics};
 use crate::account::MemoryShare;
 use crate::guest::BellwetherView as _;
 use crate::guest::observer::Observer;
+use crate::printable;
 
 pub(super) mod heap;
 pub(super) mod limits;
@@ -166,7 +167,9 @@ impl Loaded {
         let mut error = if started || refusal.is_some() || why.is::<I32Exit>() || why.is::<PlatformError>() {
             GuestError::of_trap(&self.name, why, refusal, &state.printed.last_errors()).with_call_begun(started)
         } else {
-            GuestError::start(&self.name, format!("{why:#}"))
+            let stack = why.downcast_ref::<wasmtime::WasmBacktrace>();
+            let text = stack.iter().fold(format!("{why:#}"), |text, it| text.replace(&it.to_string(), &printable::backtrace(it)));
+            GuestError::start(&self.name, printable::lines(&text))
         };
         if let GuestError::Trapped { backtrace: text, .. }
         | GuestError::Exception { backtrace: text, .. }

@@ -11,7 +11,7 @@ use tracing::Instrument as _;
 
 use super::source::{ComponentSource, FetchedComponent, Wasm};
 use crate::component_info::ComponentDigest;
-use crate::engine::check_for_thread;
+use crate::engine::{ReadingTrial, check_for_thread};
 use crate::error::Error;
 use crate::oci::Registries;
 use crate::runtime::{CodeCache, CompileLimits, Runtime, Tenant};
@@ -110,6 +110,13 @@ impl Runtime {
     /// [`Invalid::WrongDigest`](crate::error::Invalid::WrongDigest), and those of [`Error::registry`].
     pub async fn fetch(&self, source: impl Into<ComponentSource>) -> Result<FetchedComponent, Error> {
         self.inner.loader.fetch(&OwnTurns::default(), source.into()).await
+    }
+
+    /// A trial with its limits and its code cache. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reading_trial(&self) -> ReadingTrial {
+        ReadingTrial { limits: self.inner.code.compile_limits.clone(), cache: self.inner.code.cache().cloned() }
     }
 }
 

@@ -91,7 +91,7 @@ impl OutputQuota {
         let text = text.trim_start_matches(|c| is_cut && c == char::REPLACEMENT_CHARACTER);
         // The variable has no effect in a guest, and the error has the backtrace anyway.
         let lines = text.lines().filter(|line| !(line.starts_with("note: ") && line.contains("RUST_BACKTRACE")));
-        let words = lines.flat_map(|line| line.split(|c: char| c.is_control() || c.is_whitespace()));
+        let words = lines.flat_map(|line| line.split(|c: char| crate::printable::is_hidden(c) || c.is_whitespace()));
         is_cut.then_some("…").into_iter().chain(words.filter(|word| !word.is_empty())).collect::<Vec<_>>().join(" ")
     }
 

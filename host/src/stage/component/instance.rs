@@ -20,6 +20,7 @@ use crate::account::Account;
 use crate::engine::budget::{BUDGET, Purpose, Share};
 use crate::engine::{EpochTicker, KeepTicking, PoolPermit, Reusable, Revision, out_of_hostcall_fuel};
 use crate::error::StageFault;
+use crate::printable;
 use crate::stage::binding;
 
 /// How much an instance's memory may grow before the instance is replaced, in bytes. Large enough to reuse a stage that works on megabytes,
@@ -247,10 +248,10 @@ impl Blueprint {
         }
         let mut text = error.root_cause().to_string();
         if !printed.is_empty() {
-            text = format!("{text}; it printed: {printed}");
+            text = format!("{text}; it printed: {}", printable::line(&printed));
         }
         if let Some(backtrace) = error.downcast_ref::<WasmBacktrace>() {
-            text = format!("{text}\n{backtrace}");
+            text = format!("{text}\n{}", printable::backtrace(backtrace));
             code.component.correct_offsets(&mut text, error);
         }
         StageFault::Trapped(bounded(text, MAX_ERROR_TEXT))

@@ -12,6 +12,9 @@ pub(crate) async fn relay(asked: &Fields) -> Result<String, ErrorCode> {
     let number = |name| text(name).map(|text| text.parse::<u64>().unwrap());
     let (headers, options) = (Fields::new(), RequestOptions::new());
     text("length").inspect(|length| headers.append("content-length", length.as_bytes()).unwrap());
+    if let Some((name, value)) = text("header").as_deref().and_then(|header| header.split_once(':')) {
+        headers.append(name, value.as_bytes()).unwrap();
+    }
     options.set_first_byte_timeout(number("first-byte").map(|millis| millis * MILLISECOND)).unwrap();
     options.set_between_bytes_timeout(number("between-bytes").map(|millis| millis * MILLISECOND)).unwrap();
     let ((body, contents), (end, trailers)) = (number("parts").map(|_| wit_stream::new()).unzip(), wit_future::new(|| Ok(None)));

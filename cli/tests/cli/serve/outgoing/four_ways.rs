@@ -15,7 +15,9 @@ type Reply = UnsyncBoxBody<Bytes, std::io::Error>;
 /// The most bytes of a reply that the host receives before its guest asks.
 const AHEAD: usize = 128 << 10;
 
-/// Several times the streams that the server allows for a connection, and more than fit into all shared connections.
+const LARGE_HEAD: &str = "ErrorCode::HttpResponseHeaderSectionSize(Some(131072))";
+
+/// Several times the streams that the server allows for a connection.
 const AT_ONCE: usize = 9 * STREAMS as usize + 3;
 
 async fn answer(request: http::Request<Incoming>) -> Result<http::Response<Reply>, h2::Error> {
@@ -55,6 +57,10 @@ async fn answer(request: http::Request<Incoming>) -> Result<http::Response<Reply
             reply = reply.header("large", "x".repeat(size.parse().unwrap()));
             whole("large".into())
         }
+        ["fields", count] => {
+            reply = (0..count.parse().unwrap()).fold(reply, |reply, at: u32| reply.header("set-cookie", at));
+            whole("many".into())
+        }
         ["cut"] => {
             let later = stream::once(tokio::time::sleep(Duration::from_millis(200))).map(|()| Err(std::io::Error::other("cut")));
             StreamBody::new(stream::iter([Ok(Frame::data("half".into()))]).chain(later)).boxed_unsync()
@@ -72,14 +78,14 @@ async fn answer(request: http::Request<Incoming>) -> Result<http::Response<Reply
     Ok(reply.body(body).unwrap())
 }
 
-fn serving(backend: &Backend, guest: &str) -> Serving {
+pub(super) fn serving(backend: &Backend, guest: &str) -> Serving {
     let guest = component(guest);
     let mut command = bellwether(&["serve", guest.to_str().unwrap(), "--listen", "127.0.0.1:0", "--allow", "127.0.0.1:*"]);
     Serving::of(command.args(["--timeout", "2m"]).env("SSL_CERT_FILE", backend.certificate.path()))
 }
 
 /// `order` is a method, a path, and settings of the guest as `name=value`.
-fn relay(serving: &Serving, (scheme, authority): (&str, &str), order: &str) -> String {
+pub(super) fn relay(serving: &Serving, (scheme, authority): (&str, &str), order: &str) -> String {
     let (method, rest) = order.split_once(' ').unwrap();
     let settings = format!("scheme={scheme} authority={authority} method={method} path={rest}");
     let lines: Vec<_> = settings.split(' ').map(|setting| setting.replacen('=', ": ", 1) + "\r\n").collect();
@@ -114,7 +120,12 @@ fn request_has_the_same_outcome_in_all_four_ways() {
         ("PUT /early/200/20000 parts=1000 size=4096 pause=10", "200 early; the upload failed"),
         ("PUT /early/401/20000 parts=20 size=4096 pause=10 length=81920", "401 early"),
         ("PUT /early/401/20000 parts=1000 size=4096 pause=10", "401 early; the upload failed"),
-        ("GET /head/12000", "200 large"),
+        ("GET /head/130000", "200 large"),
+        ("GET /fields/990", "200 many"),
+        ("GET /head/132000", LARGE_HEAD),
+        ("GET /head/280000", LARGE_HEAD),
+        ("GET /head/5000000", LARGE_HEAD),
+        ("GET /fields/1001", LARGE_HEAD),
         ("GET /cut", "ErrorCode::HttpResponseIncomplete"),
         ("POST /hang-up parts=1 size=20 length=20", "ErrorCode::ConnectionTerminated"),
         // A GET is sent once more. A POST is not, so the second one gets the answer.
@@ -188,18 +199,19 @@ fn requests_beyond_the_streams_of_a_connection_reach_their_server() {
     });
 }
 
-/// The address of a balancer, and a flag that has it drop all bytes of its first connection.
+/// The address of a balancer, and a flag that has it drop all bytes of its first connection of HTTP/2.
 fn balancer_of(backend: &Backend) -> (String, Arc<AtomicBool>) {
     let (listener, is_lost) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicBool::new(false)));
     let (balancer, target, loses) = (listener.local_addr().unwrap().to_string(), backend.secure.clone(), Arc::clone(&is_lost));
     std::thread::spawn(move || {
+        // The very first one offers only HTTP/1.1.
         for (number, front) in listener.incoming().map(Result::unwrap).enumerate() {
             let back = TcpStream::connect(&target).unwrap();
             for (mut from, mut to) in [(front.try_clone().unwrap(), back.try_clone().unwrap()), (back, front)] {
                 let (loses, mut buffer) = (Arc::clone(&loses), [0; 4096]);
                 std::thread::spawn(move || {
                     while let Ok(size @ 1..) = from.read(&mut buffer)
-                        && (number == 0 && loses.load(Relaxed) || to.write_all(&buffer[..size]).is_ok())
+                        && (number == 1 && loses.load(Relaxed) || to.write_all(&buffer[..size]).is_ok())
                     {}
                 });
             }

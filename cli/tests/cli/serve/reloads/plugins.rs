@@ -177,7 +177,7 @@ fn plugin_values_stay_within_the_memory_of_their_tenant() {
     assert_eq!(server.serving.call("/a/zeros", json!({ "count": 3 })).json, "AAAA");
 
     let too_large = run(&["call", component("test-json").to_str().unwrap(), "zeros(4000000)"]).failed(73);
-    assert!(too_large.contains("the result needs more than 134217728 bytes of memory (`call_bytes`)"), "{too_large}");
+    assert!(too_large.contains("the result can need more than 134217728 bytes of memory (`call_bytes`)"), "{too_large}");
 }
 
 #[test]

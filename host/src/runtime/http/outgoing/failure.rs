@@ -6,7 +6,11 @@ use std::io::{self, ErrorKind};
 use wasmtime_wasi_http::Error;
 
 use super::client::UnsupportedProxy;
+use super::connection::Version;
 use super::resolver::NotPublic;
+use crate::runtime::http::HeadLimits;
+
+pub(super) const LARGE_HEAD: Error = Error::HttpResponseHeaderSectionSize(Some(HeadLimits::BYTES));
 
 type Cause<'a> = &'a (dyn StdError + 'static);
 
@@ -17,7 +21,17 @@ pub(super) fn code(why: Cause<'_>) -> Error {
     causes.into_iter().rev().find_map(own_code).unwrap_or(Error::HttpProtocolError)
 }
 
-/// The same for the body of a response.
+/// Whether a server of HTTP/2 has promised that it has not begun a request. The result says which version to try next.
+pub(super) fn unbegun(why: &hyper::Error, asked: Version) -> Option<Version> {
+    let why = why.source()?.downcast_ref::<h2::Error>().filter(|why| why.is_remote())?;
+    match why.reason()? {
+        h2::Reason::HTTP_1_1_REQUIRED => Some(Version::Http1),
+        // Only the streams after the last one that a GOAWAY names get it as their error.
+        reason => (reason == h2::Reason::REFUSED_STREAM || why.is_go_away()).then_some(asked),
+    }
+}
+
+/// The code for the body of a response.
 pub(super) fn code_of_body(why: &hyper::Error) -> Error {
     match code(why) {
         Error::ConnectionTerminated => Error::HttpResponseIncomplete,
@@ -40,13 +54,11 @@ fn own_code(why: Cause<'_>) -> Option<Error> {
     if let Some(why) = why.downcast_ref::<io::Error>() {
         return of_io(why.kind());
     }
-    if let Some(why) = why.downcast_ref::<hyper::Error>() {
-        let is_cut_off = why.is_incomplete_message() || why.is_canceled() || why.is_closed();
-        return is_cut_off.then_some(Error::ConnectionTerminated);
+    if why.downcast_ref::<hyper::Error>().is_some_and(|why| why.is_incomplete_message() || why.is_canceled() || why.is_closed()) {
+        return Some(Error::ConnectionTerminated);
     }
     if let Some(why) = why.downcast_ref::<h2::Error>() {
-        // Servers end a connection after some number of requests, and do not begin those that are on their way.
-        // A stream that they reset is what a closed connection is in HTTP/1.1.
+        // A stream that a server resets is what a closed connection is in HTTP/1.1.
         let is_ended = why.is_remote() && (why.is_go_away() || why.reason() != Some(h2::Reason::PROTOCOL_ERROR));
         return if is_ended { Some(Error::ConnectionTerminated) } else { of_io(why.get_io()?.kind()) };
     }
@@ -57,8 +69,9 @@ fn own_code(why: Cause<'_>) -> Option<Error> {
         tracing::warn!("a guest's request failed: {why}");
         return Some(Error::ConfigurationError);
     }
-    // hyper-util has no public types for these.
+    // hyper and hyper-util have no public types for these.
     match why.to_string().as_str() {
+        "message head is too large" => Some(LARGE_HEAD),
         "dns error" => Some(Error::DnsError { rcode: why.source().map(ToString::to_string), info_code: None }),
         "tunnel error: proxy authorization required" => Some(Error::ConfigurationError),
         "tunnel error: unsuccessful" => Some(Error::DestinationUnavailable),

@@ -1,6 +1,6 @@
 //! The HTTP requests that guests send: only to the hosts of their current policy, over the connections of their tenant.
 
-use std::pin::pin;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,21 +9,21 @@ use http::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION, TRANSFER_ENCODING};
 use http::{Method, Request, Response, Uri};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
-use hyper_util::client::legacy::connect::capture_connection;
 use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 use wasmtime::component::Linker;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use self::bodiless::Bodiless;
-use self::client::{Pool, Pools};
-use self::connect_timeout::with_attempts;
+use self::connection::Version;
 use self::open_request::{OpenRequest, OpenRequests, Permission};
+use self::pool::Pool;
 use self::read_ahead::ReadAhead;
+use self::replay::Replay;
 use self::reply::ResponseBody;
-use self::streams::Stream;
 use self::unfinished::Unfinished;
 use self::upload::{Delivery, Upload, UploadGuard};
+use super::HeadLimits;
 use crate::account::{Caller, charged};
 use crate::clock::after;
 use crate::runtime::Tenant;
@@ -35,29 +35,35 @@ use crate::spans::RunningStep;
 
 mod bodiless;
 mod client;
-mod connect_timeout;
+mod connection;
 mod failure;
+mod frames;
 mod framing;
 mod layer;
 mod open_request;
+mod pool;
 mod read_ahead;
+mod replay;
 mod reply;
 mod resolver;
 mod socket;
-mod streams;
 #[cfg(test)]
 mod tests;
 mod trace;
 mod unfinished;
 mod upload;
 
-pub(crate) use client::{Connections, HttpClient};
+pub(crate) use client::HttpClient;
 pub(crate) use layer::PlatformLayer;
 pub use layer::{OutgoingBody, OutgoingError, OutgoingHttp};
+pub(crate) use pool::Connections;
 pub(crate) use trace::TraceHeaders;
 
 /// The time for a connection, and for the beginning of a response, if the guest gives none. Wasmtime's own client has the same.
 const TIMEOUT: Duration = Duration::from_mins(10);
+
+/// How often a request is sent that no server has begun.
+const ATTEMPTS: u32 = 4;
 
 /// What one guest may send.
 #[derive(Debug)]
@@ -135,13 +141,13 @@ impl Sender {
         requests: &OpenRequests,
     ) -> Result<Response<WasiBody>, Error> {
         let Permission { target, reach, .. } = open.permission.as_ref().ok_or(Error::HttpRequestDenied)?;
-        let pools = self.connections.pools(&self.client, *reach).ok_or(Error::ConfigurationError)?;
+        let pool = self.connections.pool(&self.client, *reach).ok_or(Error::ConfigurationError)?;
         if let Some(credentials) = self.client.proxy_authorization(target) {
             refuse_echo(&request)?;
             // Fails only for a head with 32,768 headers.
             let _ = request.headers_mut().try_insert(PROXY_AUTHORIZATION, credentials);
         }
-        let sent = open.while_allowed(send(pools, request, options, Arc::clone(&open))).await;
+        let sent = open.while_allowed(send(pool, request, options, Arc::clone(&open))).await;
         if matches!(sent, Err(Error::DestinationIpProhibited)) && *reach == Reach::Public {
             requests
                 .denied(target, ". That name leads inside your network, where no pattern does: add it only if you control it");
@@ -161,62 +167,65 @@ fn refuse_echo<B>(request: &Request<B>) -> Result<(), Error> {
 }
 
 async fn send(
-    pools: Arc<Pools>,
+    pool: Arc<Pool>,
     request: Request<WasiBody>,
     options: RequestOptions,
     open: Arc<OpenRequest>,
 ) -> Result<Response<WasiBody>, Error> {
-    let (head, body) = framing::framed(request).await.into_parts();
-    let is_plain = matches!(head.method, Method::GET | Method::HEAD)
-        && head.headers.get(CONTENT_LENGTH).is_none_or(|length| length == "0")
-        && !head.headers.contains_key(TRANSFER_ENCODING)
-        && body.size_hint().lower() == 0;
-    let again = is_plain.then(|| head.clone());
-    let (upload, request) = Upload::of(Request::from_parts(head, body), Arc::clone(&open));
-    match (attempt(pools.choose(request.uri()), request, options, &upload, &open).await, again) {
-        // A server can close an idle connection just when that is used.
-        (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
-            trace::record_resend();
-            let request = Request::from_parts(head, WasiBody::default());
-            attempt((pools.single_use(), None), request, options, &Upload::empty(), &open).await
-        }
-        (answer, _) => answer,
+    let request = framing::framed(request).await;
+    let mut may_repeat = matches!(*request.method(), Method::GET | Method::HEAD)
+        && request.headers().get(CONTENT_LENGTH).is_none_or(|length| length == "0")
+        && !request.headers().contains_key(TRANSFER_ENCODING)
+        && request.body().size_hint().lower() == 0;
+    let (mut version, (upload, request)) = (Version::of(&request), Upload::of(request, Arc::clone(&open)));
+    let ((head, mut body), mut guard) = (request.into_parts(), UploadGuard::new(upload.clone()));
+    if !HeadLimits::admit(&head.headers) {
+        return Err(Error::HttpRequestHeaderSectionSize(Some(HeadLimits::BYTES)));
     }
-}
-
-async fn attempt(
-    (pool, stream): (&Pool, Option<Stream>),
-    mut request: Request<WasiBody>,
-    options: RequestOptions,
-    upload: &Upload,
-    open: &Arc<OpenRequest>,
-) -> Result<Response<WasiBody>, Error> {
-    let mut connection = capture_connection(&mut request);
-    let mut response = pin!(with_attempts(pool.request(request)));
-    let guard = UploadGuard::new(upload.clone(), connection.clone(), stream);
-    // This includes TLS, because a server can accept a connection and never begin it.
-    let connecting = async { drop(connection.wait_for_connection_metadata().await) };
-    let answer = tokio::select! {
-        biased;
-        answer = &mut response => Some(answer),
-        connected = timeout(options.connect_timeout.unwrap_or(TIMEOUT), connecting) => connected.map(|()| None).map_err(|_| Error::ConnectionTimeout)?,
-    };
-    // The time of an upload that makes progress does not count.
-    let (connected, patience) = (Instant::now(), options.first_byte_timeout.unwrap_or(TIMEOUT));
-    let answer = if let Some(answer) = answer {
-        answer
-    } else {
-        tokio::select! {
+    // Only the first attempt takes an idle connection. A server that has closed one has often closed the others too.
+    let (mut idle, mut attempts) = (pool.take_idle(&head.uri, version), 0);
+    let (response, frames, connected) = loop {
+        attempts += 1;
+        let lent = if let Some(lent) = idle.take() {
+            lent
+        } else {
+            // This includes TLS, because a server can accept a connection and never begin it.
+            let connecting = timeout(options.connect_timeout.unwrap_or(TIMEOUT), Box::pin(pool.connect(&head.uri, version)));
+            connecting.await.map_err(|_| Error::ConnectionTimeout)?.map_err(|why| failure::code(&*why))?
+        };
+        let (connection, connected) = (&mut guard.connection.insert(lent).connection, Instant::now());
+        let frames = connection.frames();
+        let replay = frames.is_some().then(|| Replay::of(&mut body));
+        let mut failed = tokio::select! {
             biased;
-            answer = &mut response => answer,
-            () = upload.stalled(connected, patience) => return Err(Error::ConnectionReadTimeout),
-        }
+            answer = connection.send(Request::from_parts(head.clone(), body)) => match answer {
+                Ok(response) => break (response, frames, connected),
+                Err(failed) => failed,
+            },
+            // The time of an upload that makes progress does not count.
+            () = upload.stalled(connected, options.first_byte_timeout.unwrap_or(TIMEOUT)) => return Err(Error::ConnectionReadTimeout),
+        };
+        guard.close();
+        let is_large = frames.is_some_and(|frames| frames.head_bytes() > HeadLimits::BYTES);
+        let code = if is_large { failure::LARGE_HEAD } else { failure::code(failed.error()) };
+        let (unsent, next) = (failed.take_message(), failure::unbegun(failed.error(), version));
+        let again = match replay {
+            Some(replay) if unsent.is_some() || next.is_some() => replay.rewind(),
+            _ => unsent.map(Request::into_body),
+        };
+        // A server can close an idle connection just when that is used.
+        let again =
+            again.or_else(|| (matches!(code, Error::ConnectionTerminated) && take(&mut may_repeat)).then(WasiBody::default));
+        (body, version) = (again.filter(|_| attempts < ATTEMPTS).ok_or(code)?, next.unwrap_or(version));
+        trace::record_resend(attempts);
     };
-    let response = answer.map_err(|why| failure::code(&why))?;
+    if !HeadLimits::admit(response.headers()) {
+        return Err(failure::LARGE_HEAD);
+    }
     let first_byte = options.first_byte_timeout.map(|time| after(upload.waits_since(connected), time));
     let response = response.map(|body| body.map_err(|why| failure::code_of_body(&why)).boxed_unsync());
-    let response = ReadAhead::start(response, guard, open, options.first_byte_timeout);
-    Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(open), first_byte, options.between_bytes_timeout)))
+    let response = ReadAhead::start(response, frames, guard, &open, options.first_byte_timeout);
+    Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(&open), first_byte, options.between_bytes_timeout)))
 }
 
 type Sent = (Response<WasiBody>, Box<dyn Future<Output = Result<(), Error>> + Send>);
@@ -255,7 +264,7 @@ impl WasiHttpHooks for Outgoing {
         })
     }
 
-    /// The client adds `Host` for HTTP/1. Servers refuse it beside the `:authority` of HTTP/2.
+    /// A connection adds `Host` for HTTP/1.1. Servers refuse it beside the `:authority` of HTTP/2.
     fn set_host_header(&mut self) -> bool {
         false
     }

@@ -1,5 +1,6 @@
 //! A request from its start until its guest has read or dropped the reply: what it counts for, and whether its host is allowed.
 
+use std::net::Ipv6Addr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
@@ -10,6 +11,7 @@ use wasmtime_wasi_http::Error;
 use crate::account::{Account, MemoryShare};
 use crate::guest::PolicySource as _;
 use crate::lock::overload::call::record_effect;
+use crate::printable;
 use crate::runtime::GuestPolicy;
 use crate::runtime::allowed_host::Reach;
 use crate::runtime::call::context::CallContext;
@@ -40,14 +42,16 @@ impl OpenRequests {
     }
 
     pub(super) fn denied(&self, target: &Uri, caution: &str) {
-        if let Some((host, port)) = host_and_port(target)
-            && !self.has_logged_host.swap(true, Relaxed)
-        {
-            tracing::warn!(
-                guest = &*self.guest,
-                "a guest's request is denied: to permit it, give `--allow {host}:{port}`, or add that to its `allow`{caution}"
-            );
-        }
+        let Some((host, port)) = host_and_port(target).filter(|_| !self.has_logged_host.swap(true, Relaxed)) else { return };
+        // Pasted into a command, any other text could be a pattern or an option.
+        let is_name = !host.starts_with('-') && host.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+        let remedy = if is_name || host.trim_matches(['[', ']']).parse::<Ipv6Addr>().is_ok() {
+            let option = printable::shell_word(&format!("{host}:{port}")).into_owned();
+            format!("to permit it, give `--allow {option}`, or add that to its `allow`{caution}")
+        } else {
+            format!("{:?} is no name of a host", printable::short_line(host, 200))
+        };
+        tracing::warn!(guest = &*self.guest, "a guest's request is denied: {remedy}");
     }
 
     /// No other code has a text that could name the limit. Some clients drop that text, so the log has it too.

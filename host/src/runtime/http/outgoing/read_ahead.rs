@@ -13,6 +13,7 @@ use http_body::{Body, Frame, SizeHint};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use super::frames::Frames;
 use super::open_request::{OpenRequest, USUAL_HEADERS};
 use super::upload::UploadGuard;
 use crate::util::lock;
@@ -38,6 +39,8 @@ struct Reply {
     /// `None` after its end.
     rest: Option<WasiBody>,
     has_reader: bool,
+    /// Those of its connection, if that has HTTP/2.
+    frames: Option<Arc<Frames>>,
     upload: Option<UploadGuard>,
     /// The request that counts for it.
     request: Weak<OpenRequest>,
@@ -64,6 +67,7 @@ impl ReadAhead {
     /// `upload_timeout` bounds a stall of the upload until the guest reads the reply, which has timeouts of its own.
     pub(super) fn start(
         mut response: Response<WasiBody>,
+        frames: Option<Arc<Frames>>,
         mut upload: UploadGuard,
         request: &Arc<OpenRequest>,
         upload_timeout: Option<Duration>,
@@ -77,6 +81,7 @@ impl ReadAhead {
             last: None,
             rest: Some(body),
             has_reader: false,
+            frames,
             upload: None,
             request: Arc::downgrade(request),
             is_complete: false,
@@ -135,7 +140,10 @@ impl Reply {
 
     fn next(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
         let Some(body) = &mut self.rest else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
+            self.frames.iter().for_each(|frames| frames.all_read());
+            return Poll::Pending;
+        };
         if !matches!(&frame, Some(Ok(frame)) if frame.is_data()) || body.is_end_stream() {
             self.end();
         }
@@ -151,6 +159,7 @@ impl Reply {
 
     fn end(&mut self) {
         self.rest = None;
+        self.frames.take().inspect(|frames| frames.all_read());
         self.is_complete = self.upload.take().is_some_and(UploadGuard::on_end);
     }
 
@@ -162,6 +171,14 @@ impl Reply {
         {
             request.shrink_to_reply((self.ahead.capacity() + self.large_head) as u64);
         }
+    }
+}
+
+impl Drop for Reply {
+    fn drop(&mut self) {
+        // The upload may go on, and needs the frames that open its window.
+        self.rest = None;
+        self.frames.take().inspect(|frames| frames.discard());
     }
 }
 

@@ -141,8 +141,8 @@ mod tests {
         (client.proxies, client.look_up) = (Arc::new(proxies), zone);
         let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
         async move |url, reach| {
-            let (pools, request) = (connections.pools(&client, reach).unwrap(), Request::get(url).body(WasiBody::default()));
-            let sent = send(pools, request.unwrap(), RequestOptions::default(), Arc::default()).await;
+            let (pool, request) = (connections.pool(&client, reach).unwrap(), Request::get(url).body(WasiBody::default()));
+            let sent = send(pool, request.unwrap(), RequestOptions::default(), Arc::default()).await;
             sent.inspect_err(|why| assert!(matches!(why, Error::DestinationIpProhibited), "{url}: {why}")).is_ok()
         }
     }

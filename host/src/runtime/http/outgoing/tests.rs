@@ -50,8 +50,8 @@ async fn begin_with(options: RequestOptions, method: Method, length: Option<usiz
     let request = Request::builder().method(method).uri(format!("http://{}/", listener.local_addr().unwrap()));
     let request = length.into_iter().fold(request, |request, length| request.header(CONTENT_LENGTH, length)).body(body).unwrap();
     let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
-    let pools = connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
-    let task = tokio::spawn(send(pools, request, options, Arc::default()));
+    let pool = connections.pool(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
+    let task = tokio::spawn(send(pool, request, options, Arc::default()));
     let (mut server, mut head) = (listener.accept().await.unwrap().0, Vec::new());
     while !head.ends_with(b"\r\n\r\n") {
         head.push(server.read_u8().await.unwrap());
@@ -75,7 +75,7 @@ async fn is_closed(mut server: TcpStream) -> bool {
 #[cfg_attr(not(target_os = "linux"), ignore = "other systems may drop what has arrived before a reset")]
 async fn socket_leaves_a_reset_to_its_reader() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut client = socket::Socket::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(), false);
+    let mut client = socket::Socket::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
     let mut server = listener.accept().await.unwrap().0;
     client.write_all(b"unread").await.unwrap();
     server.peek(&mut [0]).await.unwrap();
@@ -199,8 +199,8 @@ async fn get_that_is_sent_again_reports_no_lost_upload() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let request = Request::get(format!("http://{}/", listener.local_addr().unwrap())).body(WasiBody::default()).unwrap();
     let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
-    let pools = connections.pools(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
-    let task = tokio::spawn(send(pools, request, RequestOptions::default(), Arc::default()));
+    let pool = connections.pool(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
+    let task = tokio::spawn(send(pool, request, RequestOptions::default(), Arc::default()));
     for answer in ["", "HTTP/1.1 204 Yes\r\n\r\n"] {
         let (mut server, mut head) = (listener.accept().await.unwrap().0, Vec::new());
         while !head.ends_with(b"\r\n\r\n") {
@@ -219,4 +219,59 @@ async fn headers_of_a_reply_keep_no_buffer_of_their_connection() {
     let response = task.await.unwrap().unwrap();
     let [a, b] = ["a", "b"].map(|name| response.headers()[name].as_bytes().as_ptr().addr());
     assert_ne!(b.wrapping_sub(a), "1\r\nb: ".len(), "the values are parts of the bytes that were read");
+}
+
+/// A frame of HTTP/2 for the first stream, or for the connection.
+fn frame(kind: u8, flags: u8, stream: u8, content: &[u8]) -> Vec<u8> {
+    [&[0, 0, u8::try_from(content.len()).unwrap(), kind, flags, 0, 0, 0, stream], content].concat()
+}
+
+/// Accepts a connection of HTTP/2, and reads until its request has this content.
+async fn accept_http_2(listener: &TcpListener, content: &[u8]) -> TcpStream {
+    let (mut server, mut got) = (listener.accept().await.unwrap().0, Vec::new());
+    server.write_all(&frame(4, 0, 0, &[])).await.unwrap();
+    while !got.ends_with(content) {
+        got.push(server.read_u8().await.unwrap());
+    }
+    server
+}
+
+fn begin_grpc(listener: &TcpListener) -> Task {
+    let request = Request::post(format!("http://{}/", listener.local_addr().unwrap())).header("content-type", "application/grpc");
+    let body = http_body_util::Full::from("order").map_err(|never| match never {}).boxed_unsync();
+    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
+    let pool = connections.pool(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
+    tokio::spawn(send(pool, request.body(body).unwrap(), RequestOptions::default(), Arc::default()))
+}
+
+#[tokio::test]
+async fn post_is_sent_again_only_if_goaway_says_that_it_was_not_begun() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let task = begin_grpc(&listener);
+    for last_begun in [0, 1] {
+        let mut server = accept_http_2(&listener, b"order").await;
+        server.write_all(&frame(7, 0, 0, &[0, 0, 0, last_begun, 0, 0, 0, 0])).await.unwrap();
+        server.shutdown().await.unwrap();
+        let _ = server.read_to_end(&mut Vec::new()).await;
+    }
+    // A third attempt would get no answer.
+    assert!(matches!(timeout(PATIENCE, task).await.unwrap().unwrap(), Err(Error::ConnectionTerminated)));
+}
+
+#[tokio::test]
+async fn unread_events_wait_in_the_connection_and_all_arrive() {
+    // Read at once, they would take 90 MB.
+    const EVENTS: usize = 350_000;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let task = begin_grpc(&listener);
+    let mut server = accept_http_2(&listener, b"order").await;
+    tokio::spawn(async move {
+        let reply = [frame(1, 4, 1, &[0x88]), frame(0, 0, 1, b"x").repeat(EVENTS), frame(0, 1, 1, &[])].concat();
+        server.write_all(&reply).await.unwrap();
+        server.read_to_end(&mut Vec::new()).await
+    });
+    let mut body = task.await.unwrap().unwrap().into_body();
+    let first = body.frame().await.unwrap().unwrap().into_data().unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(first.len() + body.collect().await.unwrap().to_bytes().len(), EVENTS);
 }

@@ -62,9 +62,9 @@ fn redacted_url(uri: &Uri) -> String {
     format!("{}://{user}{server}/{path}{query}", uri.scheme_str().unwrap_or("https"))
 }
 
-/// Records the second attempt of the request that is being sent.
-pub(super) fn record_resend() {
-    Span::current().record("http.request.resend_count", 1);
+/// Records how often the request that is being sent has failed.
+pub(super) fn record_resend(count: u32) {
+    Span::current().record("http.request.resend_count", i64::from(count));
 }
 
 /// Records how the request was answered.

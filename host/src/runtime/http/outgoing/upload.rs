@@ -10,16 +10,15 @@ use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Request, Response, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
-use hyper_util::client::legacy::connect::CaptureConnection;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::open_request::OpenRequest;
-use super::socket;
-use super::streams::Stream;
+use super::pool::Lent;
 use crate::clock::after;
 use crate::util::lock;
 
@@ -93,7 +92,6 @@ struct Sent {
     at: Option<Instant>,
     /// The connection's task, while it waits for the guest.
     waiter: Option<Waker>,
-    has_content: bool,
     /// Ends an upload that stalls after the head of its reply.
     watchdog: Option<AbortOnDropHandle<()>>,
 }
@@ -127,13 +125,6 @@ impl Upload {
         (sent.rest, sent.left, sent.is_bounded) = (Some((body, open)), left, is_bounded(left));
         let upload = Self(Arc::new(Mutex::new(sent)));
         (upload.clone(), Request::from_parts(head, WasiBody::new(RequestBody(upload))))
-    }
-
-    /// That of a request without a body.
-    pub(super) fn empty() -> Self {
-        let mut sent = Sent::default();
-        sent.end(true);
-        Self(Arc::new(Mutex::new(sent)))
     }
 
     /// Notes the response. After a success with a [`Delivery`], the guest learns of a lost rest only from its writes, so these fail.
@@ -177,10 +168,6 @@ impl Upload {
                 return;
             }
         }
-    }
-
-    pub(super) fn has_content(&self) -> bool {
-        self.sent().has_content
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -238,7 +225,6 @@ impl Body for RequestBody {
             }
             Poll::Pending => {}
         }
-        sent.has_content |= matches!(frame, Poll::Ready(Some(_)));
         (sent.at, sent.waiter) = (Some(Instant::now()), frame.is_pending().then(|| cx.waker().clone()));
         frame
     }
@@ -262,10 +248,8 @@ impl Drop for RequestBody {
 /// Abandons an upload and closes its connection when it is dropped, unless the upload may go on.
 pub(super) struct UploadGuard {
     upload: Upload,
-    connection: CaptureConnection,
+    pub(super) connection: Option<Lent>,
     answer: Answer,
-    began: Instant,
-    _stream: Option<Stream>,
 }
 
 #[derive(PartialEq)]
@@ -278,9 +262,13 @@ enum Answer {
 }
 
 impl UploadGuard {
-    /// It has to be dropped before the request's future, which gives the connection back to the pool.
-    pub(super) fn new(upload: Upload, connection: CaptureConnection, stream: Option<Stream>) -> Self {
-        Self { upload, connection, answer: Answer::Missing, began: Instant::now(), _stream: stream }
+    pub(super) fn new(upload: Upload) -> Self {
+        Self { upload, connection: None, answer: Answer::Missing }
+    }
+
+    /// Ends its connection at once.
+    pub(super) fn close(&mut self) {
+        self.connection.take().inspect(|lent| lent.connection.closing().cancel());
     }
 
     pub(super) fn on_head<B>(&mut self, response: &mut Response<B>) {
@@ -302,15 +290,13 @@ impl UploadGuard {
         if sent.rest.is_none() {
             return;
         }
-        let (upload, connection) = (self.upload.clone(), self.connection.clone());
+        let (upload, closing) = (self.upload.clone(), self.connection.as_ref().map(|lent| lent.connection.closing().clone()));
         sent.watchdog = Some(AbortOnDropHandle::new(tokio::spawn(async move {
             upload.stalled(Instant::now(), time).await;
             if may_end() {
                 // The head may have reported a success, so the guest's writes must not succeed too.
                 upload.sent().is_bounded = false;
-                let mut guard = Self::new(upload, connection, None);
-                guard.answer = Answer::Refusal;
-                drop(guard);
+                closing.filter(|_| upload.abandon()).inspect(CancellationToken::cancel);
             }
         })));
     }
@@ -320,18 +306,18 @@ impl UploadGuard {
         if self.answer == Answer::Success {
             self.answer = Answer::KeepsUpload;
         }
+        let is_whole = self.upload.is_over() && self.upload.sent().is_whole == Some(true);
+        if let Some(connection) = self.connection.take_if(|_| is_whole) {
+            connection.give_back();
+        }
         self.answer != Answer::KeepsUpload || self.upload.is_over()
     }
 }
 
 impl Drop for UploadGuard {
     fn drop(&mut self) {
-        // After a whole upload and a head, another request may have the connection already.
-        if self.answer != Answer::KeepsUpload
-            && (self.upload.abandon() || self.answer == Answer::Missing)
-            && let Some(connection) = &*self.connection.connection_metadata()
-        {
-            socket::close(connection, self.began);
+        if self.answer != Answer::KeepsUpload && (self.upload.abandon() || self.answer == Answer::Missing) {
+            self.close();
         }
     }
 }

@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::printable;
 use crate::runtime::wasi::std_stream::StdOutput;
 
 /// The most bytes of a guest in one line.
@@ -124,13 +125,7 @@ fn next_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// Escapes control characters behind a mark. On a terminal, a guest could overwrite its mark with them.
 fn marked(mark: &str, text: &str) -> String {
-    let mut line = String::with_capacity(mark.len() + text.len() + 1);
-    line.push_str(mark);
-    for c in text.chars() {
-        if c.is_control() && c != '\t' && !mark.is_empty() { line.extend(c.escape_default()) } else { line.push(c) }
-    }
-    line.push('\n');
-    line
+    if mark.is_empty() { format!("{text}\n") } else { format!("{mark}{}\n", printable::lines(text)) }
 }
 
 #[cfg(test)]

@@ -4,14 +4,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bellwether::config::ConfiguredGuest;
+use bellwether::runtime::{ComponentDigest, ReadingTrial};
 use clap::Args;
+use serde_json::json;
 use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
 use wit_bindgen_core::wit_parser::{PackageName, Resolve, SourceMap, UnresolvedPackageGroup};
 use wit_component::WitPrinter;
 
-use super::{World, contract};
+use super::contract;
 use crate::failure::{Failure, status};
 use crate::wit;
+use crate::world::World;
 
 /// The options that name a world.
 #[derive(Debug, Default, Args)]
@@ -71,6 +74,8 @@ impl WorldOptions {
         for own in wit::packages() {
             files.spare.push(own.into_iter().map(|(path, text)| (path.into(), text.to_owned())).collect());
         }
+        let [packages, spare] = [&files.packages, &files.spare].map(|packages| packages.iter().map(texts).collect::<Vec<_>>());
+        pass_trial(path, json!([packages, spare, unstable]).to_string().as_bytes())?;
         let world = files.world(self.world_name.as_deref())?;
         Ok(Some((world, files)))
     }
@@ -130,8 +135,27 @@ impl WitFiles {
                 None => format!("the package {} has several worlds: give --world-name one of {worlds}", package.name),
             })
         })?;
-        Ok(World { resolve, id })
+        World::new(resolve, id).map_err(|why| Failure::usage(format!("the world {why}")))
     }
+}
+
+fn pass_trial(path: &Path, input: &[u8]) -> Result<(), Failure> {
+    let name = path.display().to_string();
+    ReadingTrial::default().run(&name, input, ComponentDigest::of(input)).map_err(|why| Failure::usage(format!("{name} {why}")))
+}
+
+fn texts(package: &Package) -> Vec<&str> {
+    package.iter().map(|(_, text)| text.as_str()).collect()
+}
+
+/// Resolves the texts that [`pass_trial`] has sent.
+pub(super) fn try_out(input: &[u8]) {
+    let Ok((packages, spare, unstable)) = serde_json::from_slice::<(Vec<Vec<String>>, Vec<Vec<String>>, bool)>(input) else {
+        return;
+    };
+    let unnamed = |texts: Vec<String>| texts.into_iter().map(|text| (PathBuf::new(), text)).collect();
+    let [packages, spare] = [packages, spare].map(|packages| packages.into_iter().map(unnamed).collect());
+    drop(WitFiles { packages, spare, skipped: Vec::new(), unstable }.world(None));
 }
 
 fn is_missing(name: &PackageName, groups: &[UnresolvedPackageGroup]) -> bool {
@@ -153,11 +177,16 @@ fn read_binary(path: &Path) -> Result<Option<Vec<Package>>, Failure> {
     let bytes =
         path.is_file().then(|| bellwether::limited_read::text_file(path)).transpose().map_err(|why| unreadable(path, &why))?;
     let Some(bytes) = bytes.filter(|bytes| bytes.starts_with(b"\0asm")) else { return Ok(None) };
-    let refusal =
-        |what: &str| Failure::usage(format!("{} {what}: give --world the package of the platform's WIT", path.display()));
-    let damaged = |why: anyhow::Error| refusal(&format!("is no binary package of WIT ({why:#})"));
-    let DecodedWasm::WitPackage(resolve, main) = decode(&bytes).map_err(damaged)? else {
-        return Err(refusal("is a built component"));
+    pass_trial(path, &bytes)?;
+    let refusal = |what| Failure::usage(format!("{} {what}: give --world the package of the platform's WIT", path.display()));
+    printed(&bytes).map(Some).map_err(refusal)
+}
+
+/// An error continues a sentence about the file.
+pub(super) fn printed(bytes: &[u8]) -> Result<Vec<Package>, String> {
+    let damaged = |why: anyhow::Error| format!("is no binary package of WIT ({why:#})");
+    let DecodedWasm::WitPackage(resolve, main) = decode(bytes).map_err(damaged)? else {
+        return Err("is a built component".to_owned());
     };
     // The file has only the parts that the world uses. This program has the whole packages of bellwether.
     let others = resolve.packages.iter().filter(|(id, package)| *id != main && package.name.namespace != "bellwether");
@@ -166,7 +195,7 @@ fn read_binary(path: &Path) -> Result<Option<Vec<Package>>, Failure> {
         printer.print(&resolve, id, &[]).map_err(damaged)?;
         Ok(vec![(format!("{}.wit", resolve.packages[id].name.name).into(), printer.output.to_string())])
     };
-    [main].into_iter().chain(others.map(|(id, _)| id)).map(print).collect::<Result<_, _>>().map(Some)
+    [main].into_iter().chain(others.map(|(id, _)| id)).map(print).collect()
 }
 
 /// A package in text with those in `deps` beside its files. The binary packages there are spare.
@@ -177,6 +206,7 @@ fn read_with_deps(path: &Path, unstable: bool) -> Result<WitFiles, Failure> {
     for entry in if deps.is_dir() { entries(&deps)? } else { Vec::new() } {
         if entry.is_dir() || is_wit(&entry) {
             let package = read_package(&entry)?;
+            pass_trial(&entry, json!([[texts(&package)], [], false]).to_string().as_bytes())?;
             // This program's own files take the place of a copy.
             if !contract::is_copy(&parse(&package)?) {
                 packages.push(package);

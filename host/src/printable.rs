@@ -1,0 +1,131 @@
+//! Makes the texts of users, guests and clients safe for a terminal, a log and a shell.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+/// The most characters of a guest's text in an error.
+pub const MAX_TEXT: usize = 2_000;
+
+/// Whether a character acts on a terminal, or cannot be seen.
+#[must_use]
+pub fn is_hidden(character: char) -> bool {
+    if character.is_ascii() {
+        return character.is_ascii_control();
+    }
+    // After a letter, the standard library leaves the marks of scripts such as Devanagari as they are.
+    let mut pair = *b"aaaaa";
+    character.encode_utf8(&mut pair[1..]);
+    str::from_utf8(&pair[..=character.len_utf8()]).is_ok_and(|pair| pair.escape_debug().nth(2).is_some())
+}
+
+/// A text for one line: its hidden characters are escaped.
+#[must_use]
+pub fn line(text: &str) -> Cow<'_, str> {
+    escaped(text, is_hidden)
+}
+
+/// The same with its line breaks and tabs.
+#[must_use]
+pub fn lines(text: &str) -> Cow<'_, str> {
+    escaped(text, |character| !matches!(character, '\n' | '\t') && is_hidden(character))
+}
+
+/// One line of at most `max` of the text's characters.
+#[must_use]
+pub fn short_line(text: &str, max: usize) -> String {
+    match text.char_indices().nth(max) {
+        Some((end, _)) => format!("{}…", line(&text[..end])),
+        None => line(text).into_owned(),
+    }
+}
+
+/// A name as it is, or in quotes if it could be taken for another. No two names have the same result.
+#[must_use]
+pub fn name(text: &str) -> Cow<'_, str> {
+    // A letter with a separate accent looks like the one that includes it.
+    let is_unclear = |character| is_hidden(character) || ('\u{300}'..='\u{36f}').contains(&character);
+    if !text.starts_with(['"', ' ']) && !text.ends_with(' ') && !text.contains(is_unclear) {
+        return text.into();
+    }
+    format!("\"{}\"", escaped(text, |character| matches!(character, '"' | '\\') || is_unclear(character))).into()
+}
+
+/// The same JSON with its hidden characters escaped. They can only be inside its strings.
+#[must_use]
+pub fn json(text: String) -> String {
+    let is_raw = |character| character >= '\x7f' && is_hidden(character);
+    if !text.contains(is_raw) {
+        return text;
+    }
+    text.chars().fold(String::new(), |mut shown, character| {
+        if is_raw(character) {
+            character.encode_utf16(&mut [0; 2]).iter().for_each(|unit| _ = write!(shown, "\\u{unit:04x}"));
+        } else {
+            shown.push(character);
+        }
+        shown
+    })
+}
+
+/// A text as one word of a shell.
+#[must_use]
+pub fn shell_word(text: &str) -> Cow<'_, str> {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "_-./:@".contains(character);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.into();
+    }
+    format!("'{}'", line(text).replace('\'', r"'\''")).into()
+}
+
+/// A backtrace of wasmtime. The guest has chosen the names in it.
+#[cfg(feature = "component")]
+#[must_use]
+pub fn backtrace(stack: &wasmtime::WasmBacktrace) -> String {
+    let names = stack.frames().iter().flat_map(|frame| [frame.module().name(), frame.func_name()]).flatten();
+    let text = names.filter(|name| name.contains('\n')).fold(stack.to_string(), |text, name| text.replace(name, &line(name)));
+    text.split('\n').map(|frame| short_line(frame, MAX_TEXT)).collect::<Vec<_>>().join("\n")
+}
+
+fn escaped(text: &str, needs_escape: impl Fn(char) -> bool) -> Cow<'_, str> {
+    if !text.contains(&needs_escape) {
+        return text.into();
+    }
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if needs_escape(character) { shown.extend(character.escape_default()) } else { shown.push(character) }
+    }
+    shown.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const AWKWARD: &str = "[a\"\\\\n u{}1b\n\x1b\u{9b}\u{202e}\u{2028}\u{200b}\u{a0}\u{301}é\u{e0001}]{0,4}";
+
+    #[test]
+    fn text_of_any_script_stays_as_it_is() {
+        for text in ["größe", "किताब", "น้ำ", "価格 2", r"C:\a'b", "😀"] {
+            assert_eq!((line(text), name(text)), (text.into(), text.into()));
+        }
+        assert_eq!(short_line("ä\u{202e}\nü", 3), r"ä\u{202e}\n…");
+    }
+
+    proptest! {
+        #[test]
+        fn names_never_print_alike(one in AWKWARD, other in AWKWARD) {
+            prop_assert!(!name(&one).contains(is_hidden));
+            prop_assert_eq!(name(&one) == name(&other), one == other);
+            prop_assert_eq!(name(&name(&one)) == name(&one), name(&one) == one);
+        }
+
+        #[test]
+        fn json_keeps_its_meaning(text in AWKWARD) {
+            let shown = json(serde_json::to_string(&text)?);
+            prop_assert!(!shown.contains(is_hidden));
+            prop_assert_eq!(serde_json::from_str::<String>(&shown)?, text);
+        }
+    }
+}
