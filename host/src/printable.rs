@@ -30,12 +30,13 @@ pub fn lines(text: &str) -> Cow<'_, str> {
     escaped(text, |character| !matches!(character, '\n' | '\t') && is_hidden(character))
 }
 
-/// One line of at most `max` of the text's characters.
+/// One line of at most `max` of the text's characters. The middle is left out, because an error often ends with its cause.
 #[must_use]
 pub fn short_line(text: &str, max: usize) -> String {
-    match text.char_indices().nth(max) {
-        Some((end, _)) => format!("{}…", line(&text[..end])),
-        None => line(text).into_owned(),
+    let mut places = text.char_indices();
+    match (places.nth(max.div_ceil(2)), places.nth_back((max / 2).saturating_sub(1))) {
+        (Some((end, _)), Some((start, _))) => format!("{}…{}", line(&text[..end]), line(&text[start..])),
+        _ => line(text).into_owned(),
     }
 }
 
@@ -110,7 +111,8 @@ mod tests {
         for text in ["größe", "किताब", "น้ำ", "価格 2", r"C:\a'b", "😀"] {
             assert_eq!((line(text), name(text)), (text.into(), text.into()));
         }
-        assert_eq!(short_line("ä\u{202e}\nü", 3), r"ä\u{202e}\n…");
+        assert_eq!(short_line("ä\u{202e}\nü", 3), r"ä\u{202e}…ü");
+        assert_eq!([short_line("abcd", 4), short_line("abcde", 4)], ["abcd", "ab…de"]);
     }
 
     proptest! {

@@ -24,7 +24,7 @@ fn cache_keys_and_stats_show_entries_with_their_stages() {
     redis.command::<()>(&["SET", "cache:c:foreign", "\"JSON\""]).unwrap();
     redis.command::<()>(&["LPUSH", "cache:c:list", "x"]).unwrap();
 
-    assert_eq!(on(store, &["cache", "keys", "c"]).ok(), "apple\nforeign\nodd\\n*\n");
+    assert_eq!(on(store, &["cache", "keys", "c"]).ok(), "apple\nforeign\n\"odd\\n*\"\n");
     assert_eq!(on(store, &["cache", "keys", "c", "--pattern", "a*"]).ok(), "apple\n");
     let long = on(store, &["cache", "keys", "c", "--long"]).ok();
     assert!(long.starts_with("KEY") && long.contains("persistent") && long.contains("(no envelope)"), "{long}");

@@ -40,7 +40,7 @@ fn every_request_is_counted_once_however_it_ends() {
     until("the handler has failed", || incomplete("\"handler\"") + requests("\"500\"") == 1);
 
     let endless = format!("/{}", "a".repeat(70_000));
-    for (path, lines, status) in [("/", "no header\r\n", "400"), ("/", &"a: b\r\n".repeat(200), "431"), (&endless, "", "414")] {
+    for (path, lines, status) in [("/", "no header\r\n", "400"), ("/", &"a: b\r\n".repeat(2_100), "431"), (&endless, "", "414")] {
         assert_eq!(&serving.get(path, lines)[9..12], status);
         until(status, || requests(&format!("{status:?}")) == 1);
     }

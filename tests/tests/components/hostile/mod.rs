@@ -34,7 +34,7 @@ fn read_sources(directory: &Path, text: &mut String) {
 fn security_page_names_a_test_for_each_promise() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut sources = String::new();
-    for directory in ["host/src", "cli/tests", "tests/tests"] {
+    for directory in ["host/src", "cli/src", "cli/tests", "tests/tests"] {
         read_sources(&root.join(directory), &mut sources);
     }
     let page = std::fs::read_to_string(root.join("docs/reference/security.md")).unwrap();
