@@ -54,7 +54,8 @@ impl ComponentInfo {
         let read = Extent::default().add(bytes, is_module, 1).and_then(|()| {
             if is_module {
                 outline.producers.add_module(bytes);
-                return Ok(());
+                // Other readers reserve the length that a section claims, before they notice that the file is shorter.
+                return sections(bytes, &mut |_, _| Ok(()));
             }
             sections(bytes, &mut |payload, nested| outline.add_section(payload, nested))
         });

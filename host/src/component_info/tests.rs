@@ -131,3 +131,9 @@ fn hostile_component_does_not_exhaust_the_stack_or_the_memory() {
     let imports = [b"\0asm\x0d\0\x01\0".to_vec(), large_section(10, &imports)].concat();
     assert!(ComponentInfo::parse(&imports).unwrap_err().contains("more than 10000 imports"));
 }
+
+#[test]
+fn core_module_with_a_section_beyond_its_end_is_damaged() {
+    let claims_gigabytes = b"\0asm\x01\0\0\0\0\x86\xff\xff\xc9\x0d\x01a";
+    assert!(ComponentInfo::parse(claims_gigabytes).unwrap_err().contains("is damaged or cut off"));
+}
