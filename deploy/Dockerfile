@@ -2,7 +2,7 @@
 #
 #   docker build --file deploy/Dockerfile --tag bellwether .
 
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # The profile `release` builds sooner, and makes a slightly slower program.

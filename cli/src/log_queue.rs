@@ -30,7 +30,7 @@ impl LogQueue {
 
     pub(crate) fn push(&self, line: &[u8]) {
         let with_line = |waiting| (waiting < MAX_BYTES).then_some(waiting + line.len().max(LEAST_LINE));
-        if !line.is_empty() && self.waiting.fetch_update(Relaxed, Relaxed, with_line).is_ok() {
+        if !line.is_empty() && self.waiting.try_update(Relaxed, Relaxed, with_line).is_ok() {
             // Only a thread that has ended refuses lines.
             let _ = self.lines.clone().write_all(line);
         }

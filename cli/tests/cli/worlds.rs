@@ -85,7 +85,7 @@ fn world_can_be_a_binary_package() {
     resolve.push_source("money.wit", "package my:money; interface types { type cents = u32; }").unwrap();
     let uses = "import bellwether:sync/lock@1.3.0; use my:money/types.{cents}; export";
     let package = resolve.push_source("shop.wit", &SHOP.replace("export", uses).replace("u32", "cents")).unwrap();
-    let binary = wit_component::encode(&resolve, package).unwrap();
+    let binary = wit_component::encode(&resolve, package, false).unwrap();
     let (files, plugin) =
         (folder(&[("shop.wasm", &binary), ("cut.wasm", &binary[..binary.len() / 2])]), built("example-tickets"));
     assert!(run_in(&files, &["check", &plugin, "--world", "shop.wasm"]).ok().contains("problems  0"));
@@ -125,7 +125,7 @@ fn world_of_any_contract_1_is_read_as_the_current_one() {
             ("alone/shop.wit", world.as_bytes()),
             ("with-copy/shop.wit", world.as_bytes()),
             ("with-copy/deps/sync/lock.wit", copy.as_bytes()),
-            ("shop.wasm", &wit_component::encode(&resolve, package).unwrap()),
+            ("shop.wasm", &wit_component::encode(&resolve, package, false).unwrap()),
         ]);
         for (number, path) in ["alone", "with-copy", "shop.wasm"].into_iter().enumerate() {
             assert!(run_in(&files, &["check", &built("example-tickets"), "--world", path]).ok().contains("problems  0"));

@@ -490,7 +490,7 @@ impl MemoryShare {
     fn take(&mut self, bytes: u64) -> bool {
         // A tenant can have more than a quota that was lowered. Only growth is refused then.
         let fits = |used: u64| used.checked_add(bytes).filter(|sum| bytes == 0 || *sum <= self.max());
-        let Ok(before) = self.account.memory.fetch_update(Relaxed, Relaxed, fits) else { return false };
+        let Ok(before) = self.account.memory.try_update(Relaxed, Relaxed, fits) else { return false };
         self.account.peak_memory.fetch_max(before + bytes, Relaxed);
         self.bytes += bytes;
         true

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use foldhash::HashSet;
 use futures_util::future::try_join_all;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::budget::read_memory::Reservation;
 use super::claim::pending::ClaimGuard;
@@ -35,7 +35,7 @@ pub use super::update::revision::{CborChange, Committed};
 pub(crate) const JOINED_GETS: usize = 64;
 
 /// The arguments or results of a call, one for each key. A list of one is not allocated.
-pub type List<T> = SmallVec<[T; 1]>;
+pub type List<T> = SmallVec<T, 1>;
 
 /// A key in a list: a text, or a [`Key`].
 pub trait AsKey {
@@ -169,7 +169,7 @@ pub async fn get(cache: &Cache, keys: &[impl AsKey], options: GetOptions<'_>) ->
     let content = cache.parse_content(options.content)?;
     let answer = |outcome| Answer::new(cache, outcome);
     if let ([key], false) = (keys, options.joined) {
-        return Ok(smallvec![Ok(answer(cache.get_one(key.parts_or(content.as_ref())).await?))]);
+        return Ok(List::from([Ok(answer(cache.get_one(key.parts_or(content.as_ref())).await?))]));
     }
     let keys = parts(keys, content.as_ref());
     // Boxed here and below, so that a call for one entry does not reserve room for these futures.
@@ -203,7 +203,7 @@ pub async fn lookup<T>(
     cache.check_count(keys.len())?;
     match (keys, cache.parse_content(content)) {
         (_, Err(error)) => keys.iter().map(|_| cache.read_without_key(purpose, error.clone()).map(Outcome::into_found)).collect(),
-        ([key], Ok(content)) => Ok(smallvec![cache.lookup_one(key.parts_or(content.as_ref()), &request).await?]),
+        ([key], Ok(content)) => Ok(List::from([cache.lookup_one(key.parts_or(content.as_ref()), &request).await?])),
         (_, Ok(content)) => Box::pin(cache.lookup_list(&parts(keys, content.as_ref()), &request)).await.map(List::from),
     }
 }
@@ -224,7 +224,7 @@ pub async fn set<K: AsKey>(
     if entries.len() == 1
         && let Some((key, value)) = entries.pop()
     {
-        return Ok(smallvec![cache.write(key.parts_or(content.as_ref()), value, options.expire).await?]);
+        return Ok(List::from([cache.write(key.parts_or(content.as_ref()), value, options.expire).await?]));
     }
     let values = entries.iter().map(|(key, value)| (key.parts_or(content.as_ref()), value.clone()));
     Box::pin(cache.timed(Operation::SetMany, cache.write_many(values, options.expire))).await.map(List::from)
@@ -233,7 +233,7 @@ pub async fn set<K: AsKey>(
 /// Fills vacancies. A fill can be repeated after an error.
 pub async fn fill(fills: &[(&Vacancy, Bytes)], WriteOptions { expire, tags }: WriteOptions<'_>) -> List<Result<Filling, Error>> {
     let filled: List<_> = match fills {
-        [(vacancy, value)] => smallvec![vacancy.fill_one(value.clone(), expire, tags).await],
+        [(vacancy, value)] => List::from([vacancy.fill_one(value.clone(), expire, tags).await]),
         fills => Box::pin(Vacancy::fill_list(fills, expire, tags)).await.into(),
     };
     // An SDK gives a value from an outage to later callers too. That of a stand-in may have been invalidated by now.

@@ -123,7 +123,7 @@ impl MemoryPool {
     /// The places for an instance of such a copy, if they are free.
     pub(crate) fn take(self: &Arc<Self>, component: &CompiledComponent) -> Option<PoolPermit> {
         let count = places(component)?;
-        self.free.fetch_update(SeqCst, SeqCst, |free| free.checked_sub(count)).ok()?;
+        self.free.try_update(SeqCst, SeqCst, |free| free.checked_sub(count)).ok()?;
         Some(PoolPermit { pool: Arc::clone(self), count })
     }
 }

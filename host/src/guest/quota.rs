@@ -109,7 +109,7 @@ impl Pool {
     fn take(self: &Arc<Self>, amount: u64) -> Result<Share, Limit> {
         let max = self.max.load(Ordering::Relaxed);
         let fits = |used: u64| used.checked_add(amount).filter(|&sum| amount == 0 || sum <= max);
-        match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
+        match self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
             Ok(_) => Ok(Share { pool: Arc::clone(self), amount }),
             Err(_) => Err(Limit::Count { what: self.what, max }),
         }

@@ -15,7 +15,7 @@ bellwether_guest::export_serializer!(Orders);
 impl Serializer for Orders {
     fn serialize(value: Vec<u8>) -> Result<Vec<u8>, String> {
         let order: Order = cbor::decode_strict(&value)?;
-        postcard::to_allocvec(&order).map_err(|why| why.to_string())
+        postcard::to_vec(&order).map_err(|why| why.to_string())
     }
 
     fn deserialize(bytes: Vec<u8>) -> Result<Vec<u8>, String> {

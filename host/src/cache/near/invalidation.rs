@@ -150,7 +150,7 @@ impl InvalidationState {
 
 impl InvalidationListener for InvalidationState {
     fn trust(&self) {
-        _ = self.epoch.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |epoch| Some(epoch + 1 + epoch % 2));
+        _ = self.epoch.try_update(Ordering::SeqCst, Ordering::SeqCst, |epoch| Some(epoch + 1 + epoch % 2));
     }
 
     fn trust_until(&self, time: Instant) {
@@ -164,7 +164,7 @@ impl InvalidationListener for InvalidationState {
     }
 
     fn doubt(&self) {
-        _ = self.epoch.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |epoch| (epoch % 2 == 1).then_some(epoch + 1));
+        _ = self.epoch.try_update(Ordering::SeqCst, Ordering::SeqCst, |epoch| (epoch % 2 == 1).then_some(epoch + 1));
     }
 
     fn all_changed(&self) {

@@ -2,7 +2,7 @@
 
 use futures_util::stream;
 use http_body::Frame;
-use http_body_util::{BodyExt as _, StreamBody};
+use http_body_util::StreamBody;
 
 use super::*;
 

@@ -77,7 +77,7 @@ fn from_cbor(value: &[u8]) -> Result<Vec<u8>, StageFault> {
             // The length was counted before.
             Head::Break => continue,
         };
-        out = postcard::to_extend(&part, out).map_err(|why| StageFault::Refused(why.to_string()))?;
+        postcard::to_extend(&part, &mut out).map_err(|why| StageFault::Refused(why.to_string()))?;
     }
     Ok(out)
 }

@@ -97,7 +97,7 @@ fn postcard_stage_stores_the_documented_type() {
     ]);
     let cbor = b"\xa2\x61a\x9f\x19\x01\x2c\x3b\xff\xff\xff\xff\xff\xff\xff\xff\x42\x01\x02\x80\xff\xc1\xf9\x3c\x00\x83\xf8\xff\xfa\x3f\x80\x00\x00\xfb\x3f\xf8\0\0\0\0\0\0";
     assert_eq!(check(cbor), Ok(()));
-    assert_eq!(now(PostcardStage.serialize(Bytes::from_static(cbor))).unwrap(), ::postcard::to_allocvec(&value).unwrap());
+    assert_eq!(now(PostcardStage.serialize(Bytes::from_static(cbor))).unwrap(), ::postcard::to_vec(&value).unwrap());
 }
 
 #[test]

@@ -46,7 +46,7 @@ impl Slowness {
             1.. if is_tenant => Some(slowness + TICKED_CALL),
             _ => slowness.checked_sub(1),
         };
-        self.0.fetch_update(Relaxed, Relaxed, next).is_ok_and(|before| next(before) >= Some(TOO_SLOW))
+        self.0.try_update(Relaxed, Relaxed, next).is_ok_and(|before| next(before) >= Some(TOO_SLOW))
     }
 
     /// The same for a call that reached its deadline.

@@ -62,11 +62,11 @@ impl Serializer for Orders {
 }
 
 fn write<T: Serialize + DeserializeOwned>(value: &[u8]) -> Result<Vec<u8>, String> {
-    postcard::to_allocvec(&cbor::decode_strict::<T>(value)?).map_err(|why| why.to_string())
+    postcard::to_vec(&cbor::decode_strict::<T>(value)?).map_err(|why| why.to_string())
 }
 
 fn write_dropping<T: Serialize + DeserializeOwned>(value: &[u8]) -> Result<Vec<u8>, String> {
-    postcard::to_allocvec(&cbor::decode::<T>(value).map_err(|why| why.to_string())?).map_err(|why| why.to_string())
+    postcard::to_vec(&cbor::decode::<T>(value).map_err(|why| why.to_string())?).map_err(|why| why.to_string())
 }
 
 fn read<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {

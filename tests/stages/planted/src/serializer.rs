@@ -141,7 +141,7 @@ fn damaged(mut order: Order, fault: &str) -> Order {
 }
 
 fn write(order: &impl Serialize) -> Result<Vec<u8>, String> {
-    postcard::to_allocvec(order).map_err(|why| why.to_string())
+    postcard::to_vec(order).map_err(|why| why.to_string())
 }
 
 /// It refuses further bytes, which makes a variant with data harder to find.

@@ -51,7 +51,7 @@ impl Visitor for Listing<'_> {
             self.store.warn_of_touches().await;
             let seen = describe(&self.store.executor, keys).await?;
             let closely = |left: u64| Some(left.saturating_sub(seen.len() as u64));
-            let _ = self.closely.fetch_update(Ordering::Relaxed, Ordering::Relaxed, closely);
+            let _ = self.closely.try_update(Ordering::Relaxed, Ordering::Relaxed, closely);
             seen
         } else {
             keys.into_iter().map(|key| ScannedEntry { key, about: None }).collect()
