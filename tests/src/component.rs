@@ -34,9 +34,9 @@ pub fn component(package: &str) -> Result<PathBuf> {
 /// # Errors
 /// If this program is not in a target directory.
 pub fn target() -> Result<PathBuf> {
-    // …/target/debug/deps/test
+    // Cargo marks the directory, and promises nothing about the folders inside it.
     let program = std::env::current_exe()?;
-    Ok(program.ancestors().nth(3).context("a test is not in a target directory")?.to_owned())
+    Ok(program.ancestors().find(|folder| folder.join("CACHEDIR.TAG").exists()).context("a test is not in a target directory")?.to_owned())
 }
 
 /// Cargo's message about a build result.

@@ -20,7 +20,7 @@ mod wit {
     bellwether::wasmtime::component::bindgen!({
         inline: "package test:pages; world pages {
             import query: func(page: string) -> u64;
-            export read: func(page: string) -> result<u64, string>;
+            export look-up: func(page: string) -> result<u64, string>;
         }",
         imports: { default: async },
         exports: { default: async },
@@ -81,7 +81,7 @@ impl Site {
     /// Hosts and tenants alternate with the number of the call.
     async fn read(&self, call: u32, page: &str) -> Option<u64> {
         let (plugin, page) = (&self.plugins[call as usize % 4].1, format!("{page} {}", TENANTS[call as usize % 2]));
-        plugin.call(move |pages, store| Box::pin(async move { pages.call_read(store, &page).await })).await.ok()?.ok()
+        plugin.call(move |pages, store| Box::pin(async move { pages.call_look_up(store, &page).await })).await.ok()?.ok()
     }
 }
 

@@ -123,7 +123,7 @@ mod tests {
             }
             assert_eq!(shell.cmd(commit.target().join("new/tiny")).read()?, "1");
             assert_eq!(shell.cmd(target.join("new/tiny")).read()?, "2");
-            assert!(!commit.target().join("new/deps").exists());
+            assert!(target.join("new/build/part").exists() && !commit.target().join("new/build/part").exists());
         }
         assert!(Commit::copy(&steps, "--all", &target).is_err_and(|why| why.to_string().contains("is not a commit")));
         Ok(())

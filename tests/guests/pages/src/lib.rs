@@ -7,7 +7,7 @@ use bellwether_guest::blocking::Cache;
 wit_bindgen::generate!({
     inline: "package test:pages; world pages {
         import query: func(page: string) -> u64;
-        export read: func(page: string) -> result<u64, string>;
+        export look-up: func(page: string) -> result<u64, string>;
     }",
 });
 
@@ -15,7 +15,7 @@ struct Pages;
 export!(Pages);
 
 impl Guest for Pages {
-    fn read(page: String) -> Result<u64, String> {
+    fn look_up(page: String) -> Result<u64, String> {
         let pages = Cache::open("pages").map(|pages| pages.with_tags(["products"]));
         pages.and_then(|pages| pages.get_or_insert_with(&page, || query(&page))).map_err(|why| why.to_string())
     }
