@@ -13,6 +13,7 @@ const ENCODED: Record<string, [string, Buffer]> = {
   br: ["br", brotliCompressSync("text")],
   archive: ["gzip", gzipSync(gzipSync("text"))],
   large: ["gzip", gzipSync(Array.from({ length: 200_000 }, (_, at) => at).join())],
+  members: ["gzip", Buffer.concat([gzipSync("te"), gzipSync("xt")])],
   empty: ["gzip", Buffer.of()],
   damaged: ["gzip", Buffer.from("this is no archive at all")],
 };

@@ -1,4 +1,4 @@
-// The bodies and fields that Node.js and its packages accept. The engine would send `String(value)` for each kind that it does not know.
+// The bodies and fields that Node.js or its packages accept. The engine would send `String(value)` for each kind that it does not know.
 
 import { bytesOf } from "./bytes";
 

@@ -2,7 +2,7 @@
 
 import { Readable } from "node:stream";
 
-import { type Calls, counting, each, streamOf } from "./call";
+import { type Calls, counting, each } from "./call";
 
 /** Bodies of kinds that the engine does not know. Each is made anew, because it can be read only once. */
 function foreignBodies(): BodyInit[] {
@@ -10,22 +10,21 @@ function foreignBodies(): BodyInit[] {
   async function* parts(...chunks: unknown[]) {
     for (const chunk of chunks) yield await (chunk instanceof Error ? Promise.reject(chunk) : chunk);
   }
-  const blob = { [Symbol.toStringTag]: "Blob", type: "a/b", size: 4, stream: () => streamOf(new Uint8Array(bytes())) };
   const chunks = [[bytes(), "é", counting(9).buffer], [], [bytes(), new TypeError()], [5]];
-  return [...chunks.map((list) => parts(...list)), Readable.from([bytes(), bytes()]), Readable.from([]).destroy(), blob, [bytes()], {}] as BodyInit[];
+  return [...chunks.map((list) => parts(...list)), Readable.from([bytes(), bytes()]), Readable.from([]).destroy(), [bytes()], {}] as BodyInit[];
 }
 
 const posting = (body: BodyInit) => ({ method: "POST", body, duplex: "half" });
 
 export const BODY_CALLS: Calls = {
-  "message has the bytes of an iterable, a stream of Node.js, and a foreign blob": () =>
+  "message has the bytes of an iterable and a stream of Node.js": () =>
     each([(body: BodyInit) => new Response(body), (body: BodyInit) => new Request("http://shop.example/", posting(body))], (make) =>
       each(foreignBodies(), async (body) => {
         const message = make(body);
         return [message.headers.get("content-type"), await message.arrayBuffer()];
       }),
     ),
-  "fetch sends an iterable, a stream of Node.js, and a foreign blob": ({ server }) =>
+  "fetch sends an iterable and a stream of Node.js": ({ server }) =>
     each(foreignBodies(), async (body) => (await fetch(`${server}/echo`, posting(body))).arrayBuffer()),
   "form keeps a Buffer that is text": () =>
     each(["append", "set"] as const, (method) => {

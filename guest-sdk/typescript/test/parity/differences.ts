@@ -5,12 +5,14 @@ import { createCipheriv, createHash, createSign, randomBytes } from "node:crypto
 
 import { type Call, type Calls, counting, outcomes, streamOf, utf8 } from "./call";
 import { ECDSA, RSA } from "./crypto";
-import { compress, decompress } from "./streams";
 
 const { subtle } = crypto;
 const sentHeaders = async (server: string, init?: RequestInit) => (await (await fetch(`${server}/seen`, init)).json()).headers;
 
 const integrityOf = async (text: string) => `sha256-${Buffer.from(await subtle.digest("SHA-256", utf8(text))).toString("base64")}`;
+
+const foreignBlob = () => ({ [Symbol.toStringTag]: "Blob", type: "a/b", size: 4, stream: () => streamOf(Uint8Array.of(137, 255, 10, 0)) }) as unknown as Blob;
+const contentOf = async (message: Request | Response) => [message.headers.get("content-type"), ...new Uint8Array(await message.arrayBuffer())];
 
 async function fieldOf(...given: unknown[]): Promise<unknown> {
   const form = new FormData();
@@ -83,6 +85,18 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [async ({ server }) => (await (await fetch(`${server}/encoded/br`)).text()) === "text", false],
     [async ({ server }) => (await fetch(`${server}/encoded/gzip`)).headers.has("content-encoding"), false],
   ],
+  "`fetch` throws while it decodes a reply with several members of `gzip`.": [
+    [async ({ server }) => (await fetch(`${server}/encoded/members`)).text(), "throws TypeError"],
+  ],
+  "A `^` in the path of a URL does not become `%5E`.": [
+    [() => new URL("http://shop.example/a^b").pathname, "/a^b"],
+    [async ({ server }) => (await (await fetch(`${server}/seen/a^b`)).json()).url, "/seen/a^b"],
+  ],
+  "A body that is a blob of a package has its bytes and its type.": [
+    [() => contentOf(new Response(foreignBlob())), ["a/b", 137, 255, 10, 0]],
+    [() => contentOf(new Request("http://shop.example/", { method: "POST", body: foreignBlob() })), ["a/b", 137, 255, 10, 0]],
+    [async ({ server }) => (await fetch(`${server}/echo`, { method: "POST", body: foreignBlob() })).text(), "POST \ufffd\ufffd\n\0"],
+  ],
   "`fetch` ignores `cache` and `referrer`, and throws for `integrity` and for a `data:` URL.": [
     [async ({ server }) => "cache-control" in (await sentHeaders(server, { cache: "no-store" })), false],
     [async ({ server }) => "referer" in (await sentHeaders(server, { referrer: server })), false],
@@ -132,9 +146,6 @@ export const DIFFERENCES: Record<string, [Call, unknown][]> = {
     [() => "from" in ReadableStream, false],
     [() => "error" in Response, false],
     [() => streamOf(1).pipeTo(new WritableStream(), { signal: new AbortController().signal }), "throws TypeError"],
-  ],
-  "`DecompressionStream` throws for several members of `gzip`.": [
-    [() => compress("gzip", counting(3)).then((member) => decompress("gzip", member, member)), "throws TypeError"],
   ],
   "After an error, a `fatal` decoder keeps the byte order mark of its next text.": [
     [

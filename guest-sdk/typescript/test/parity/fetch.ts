@@ -47,7 +47,7 @@ export const FETCH_CALLS: Calls = {
   "fetch sends its method": ({ server }) =>
     each(["get", "put", "PATCH", "DELETE", "OPTIONS", "PURGE", "a b", ""], (method) => seen(`${server}/seen`, { method })),
   "fetch sends its path": ({ server }) =>
-    each(["?a=é b&c=%2F#part", "/../seen/é", "/a|b^[c]?d={e}|`^\\", "//a"], (rest) => seen(`${server}/seen${rest}`)),
+    each(["?a=é b&c=%2F#part", "/../seen/é", "/a|b[c]?d={e}|`^\\", "//a"], (rest) => seen(`${server}/seen${rest}`)),
   "fetch sends its headers": ({ server }) =>
     each<HeadersInit>(
       [

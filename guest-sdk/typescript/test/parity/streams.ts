@@ -4,9 +4,9 @@ import { type Calls, chunksOf, counting, delay, each, outcomes, streamOf, utf8, 
 
 const FORMATS = ["gzip", "deflate", "deflate-raw"] as const;
 const bytesOf = async (stream: ReadableStream) => new Uint8Array(await new Response(stream).arrayBuffer());
-export const compress = (format: CompressionFormat, ...chunks: BufferSource[]) =>
+const compress = (format: CompressionFormat, ...chunks: BufferSource[]) =>
   bytesOf(streamOf(...chunks).pipeThrough(new CompressionStream(format)));
-export const decompress = (format: CompressionFormat, ...chunks: BufferSource[]) =>
+const decompress = (format: CompressionFormat, ...chunks: BufferSource[]) =>
   bytesOf(streamOf(...chunks).pipeThrough(new DecompressionStream(format)));
 
 export const STREAM_CALLS: Calls = {
@@ -76,13 +76,12 @@ export const STREAM_CALLS: Calls = {
       const cut = [1, 8, 99, -4, -1].map((end) => bytes.slice(0, end));
       // Raw data has no checksum.
       const damaged = format === "deflate-raw" ? [] : [bytes.slice().fill(0, 50, 60), flipped(bytes.length - 1), counting(30)];
-      // The class of the error depends on the version of Node.js.
-      return each([bytes.slice(0, 0), ...cut, ...damaged], (bad) =>
-        decompress(format, bad).then(
-          ({ length }) => length,
-          () => "refused",
-        ),
-      );
+      return each([bytes.slice(0, 0), ...cut, ...damaged], async (bad) => (await decompress(format, bad)).length);
+    }),
+  "compression refuses several members of gzip": () =>
+    outcomes(async () => {
+      const member = await compress("gzip", counting(3));
+      return decompress("gzip", member, member);
     }),
   "signal reaches its listeners"({ pause }) {
     const [control, events] = [new AbortController(), [] as string[]];
