@@ -65,7 +65,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - name: Pack the same program for pip and npm, and try it without Rust
         run: |
           cargo xtask package --program target/dist/bellwether

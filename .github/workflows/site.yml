@@ -25,7 +25,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - name: Install the toolchain of rust-toolchain.toml
         run: rustup toolchain install

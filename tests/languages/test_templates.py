@@ -56,7 +56,7 @@ def test_clang_without_webassembly_is_named(tmp_path: Path) -> None:
 
 
 @only("c", "typescript")
-@pytest.mark.parametrize("version", ["18.20.0", "20.18.0", "21.7.0", "22.11.0"])
+@pytest.mark.parametrize("version", ["22.12.0", "24.11.0", "25.9.0"])
 def test_old_node_is_named(tmp_path: Path, version: str) -> None:
     (tmp_path / "old.cjs").write_text(f'Object.defineProperty(process.versions, "node", {{ value: "{version}" }});')
     ended = run(GREET, NODE_OPTIONS=f'--require "{tmp_path}/old.cjs"')

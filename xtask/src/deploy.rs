@@ -69,7 +69,7 @@ fn systemd_unit(steps: &Steps) -> Result<()> {
 fn dockerfile(steps: &Steps) -> Result<()> {
     const TITLE: &str = "the syntax of the Dockerfile";
     if !steps.works("npx", &["--version"]) {
-        steps.skip(TITLE, "npx is missing: install Node.js with npm");
+        steps.skip(TITLE, "npx is missing: install Node.js 26 with npm");
         return Ok(());
     }
     let lint = cmd!(steps.shell(), "npx --yes dockerfile-utils@{DOCKERFILE_UTILS} lint deploy/Dockerfile");

@@ -58,7 +58,7 @@ fn build(steps: &Steps) -> Result<()> {
     let (shell, work, api) = (steps.shell(), work(steps), site(steps).join("api"));
     let install = cmd!(shell, "npm install --loglevel error --no-audit --no-fund --prefix {work} {NPM_PACKAGES...}");
     steps.step("installing Mermaid, MiniSearch and TypeDoc", || {
-        install.run().context("the site needs Node.js 20 or later, with npm")
+        install.run().context("the site needs Node.js 26 or later, with npm")
     })?;
     // mdBook empties the site, so it comes first.
     steps.step("the manual", || manual(steps))?;

@@ -1,10 +1,10 @@
-// Bundles the tests for Node.js, which cannot run TypeScript in version 20.
+// Bundles the tests as a project does. Node.js itself runs no TypeScript that has parameter properties, or imports without an extension.
 
-import { readdirSync } from "node:fs";
+import { globSync } from "node:fs";
 import { resolve } from "node:path";
 
 export default {
-  input: [...readdirSync(".").filter((file) => file.endsWith(".test.ts")), "host/run.ts", "host/plugin.ts", "host/warm-up.ts"],
+  input: [...globSync("*.test.ts"), "host/run.ts", "host/plugin.ts", "host/warm-up.ts"],
   platform: "node",
   // For the guest of tests/languages, and the template of a serializer.
   resolve: {

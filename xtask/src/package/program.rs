@@ -119,7 +119,7 @@ fn pack_launcher(steps: &Steps, to: &Path) -> Result<PathBuf> {
     let manifest = json!({
         "description": "The program bellwether: distributed locks and caches for WebAssembly components and the shell",
         "bin": { "bellwether": "bellwether.bin" },
-        "engines": { "node": ">=20" },
+        "engines": { "node": ">=26" },
         "optionalDependencies": platforms,
     });
     pack_for_npm(steps, NAME, manifest, folder.path(), to)

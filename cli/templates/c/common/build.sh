@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds {{name}}.wasm. Needs, from Debian: clang, lld, wasi-libc, libclang-rt-14-dev-wasm32 and npm.
+# Builds {{name}}.wasm. Needs Node.js 26 with npm, and from Debian: clang, lld, wasi-libc and libclang-rt-14-dev-wasm32.
 # On other systems, set WASI_SDK_PATH to the folder of wasi-sdk. `WASM_CFLAGS=-Wl,--strip-debug` leaves the lines of the source out.
 # `bindings` was made from `wit`. After a change there:
 #   cargo install wit-bindgen-cli --version 0.61.1 --locked --no-default-features --features c
@@ -12,7 +12,7 @@ if ! echo '#include <stdio.h>' | compile -x c -o build/probe -; then
     echo "the build needs a clang for WebAssembly, which Apple's is not: install the packages that build.sh names, or wasi-sdk with WASI_SDK_PATH" >&2
     exit 1
 fi
-command -v node >/dev/null || { echo "the build needs Node.js with npm: install them" >&2; exit 1; }
+command -v node >/dev/null || { echo "the build needs Node.js 26 or newer with npm: install them" >&2; exit 1; }
 node check-node.mjs
 compile -O2 -g -Wall $WASM_CFLAGS -Ibindings \
     -o build/core.wasm component.c output.c {{logic}}.c bindings/{{world_snake}}.c bindings/{{world_snake}}_component_type.o

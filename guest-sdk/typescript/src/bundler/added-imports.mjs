@@ -3,12 +3,11 @@
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { URL, fileURLToPath } from "node:url";
 
 /** That of the engine. */
 const VERSION = "0.2.10";
 const WORLD = "bellwether-with-added-imports";
-const SETTINGS = fileURLToPath(new URL("../settings.ts", import.meta.url));
+const SETTINGS = join(import.meta.dirname, "../settings.ts");
 
 export const HTTP = ["wasi:http/types", "wasi:http/outgoing-handler"];
 export const ENVIRONMENT = ["wasi:cli/environment"];

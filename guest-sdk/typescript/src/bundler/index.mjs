@@ -1,8 +1,7 @@
 // What the `bundle.mjs` of a project gives jco. It runs under Node.js without a bundler, so its types are in comments.
 
 import { mkdirSync, writeFileSync } from "node:fs";
-import { dirname, resolve } from "node:path";
-import { URL, fileURLToPath } from "node:url";
+import { dirname, join, resolve } from "node:path";
 
 import { findSetting } from "./added-imports.mjs";
 import { warnOfIntl } from "./intl.mjs";
@@ -69,7 +68,7 @@ function importFirst(modules) {
     /** @type {(id: string) => string | null} */
     load(id) {
       if (!id.startsWith(prefix)) return null;
-      const imports = modules().map((name) => `import ${JSON.stringify(fileURLToPath(new URL(`../${name}`, import.meta.url)))};\n`);
+      const imports = modules().map((name) => `import ${JSON.stringify(join(import.meta.dirname, "..", name))};\n`);
       return `${imports.join("")}export * from ${JSON.stringify(id.slice(prefix.length, -".js".length))};`;
     },
   };

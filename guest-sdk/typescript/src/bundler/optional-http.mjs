@@ -1,13 +1,12 @@
 // Leaves wasi:http out of a component that sends nothing, so that a host without HTTP can load it.
 
-import { resolve } from "node:path";
-import { URL, fileURLToPath } from "node:url";
+import { join, resolve } from "node:path";
 
 /** @typedef {{ type?: string, name?: string, value?: unknown, object?: Node, property?: Node, key?: Node, properties?: Node[] }} Node */
 /** @typedef {{ modules?: Record<string, { code: string | null }> }} Output */
 
 /** The SDK repairs `fetch` in every component, which is no use of it. */
-const REPAIRS = fileURLToPath(new URL("../engine/", import.meta.url));
+const REPAIRS = join(import.meta.dirname, "../engine/");
 
 let isUnused = false;
 

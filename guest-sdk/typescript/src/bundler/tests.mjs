@@ -1,7 +1,7 @@
 // Bundles the unit tests of a project for Node.js.
 
-import { readdirSync } from "node:fs";
-import { URL, fileURLToPath } from "node:url";
+import { globSync } from "node:fs";
+import { join } from "node:path";
 
 import { webBuildsForTests } from "./web-builds.mjs";
 import { readTypes, valuesOf } from "./world.mjs";
@@ -10,9 +10,8 @@ const PREFIX = "\0bellwether-import:";
 
 /** The options of rolldown for `src/*.test.ts`. Their failures name lines of the sources, and `answerImports` answers the imports of the world. */
 export function testOptions() {
-  const input = readdirSync("src").flatMap((name) => (/^[^.].*\.test\.ts$/.test(name) ? [`src/${name}`] : []));
   const plugins = [replaceImports(), setUp(), webBuildsForTests()];
-  return { input, platform: "node", output: { dir: "build/tests", cleanDir: true, sourcemap: true }, plugins };
+  return { input: globSync("src/*.test.ts"), platform: "node", output: { dir: "build/tests", cleanDir: true, sourcemap: true }, plugins };
 }
 
 function replaceImports() {
@@ -44,5 +43,5 @@ function setUp() {
 
 /** @param {string} name */
 function quotedPath(name) {
-  return JSON.stringify(fileURLToPath(new URL(`../testing/${name}.ts`, import.meta.url)));
+  return JSON.stringify(join(import.meta.dirname, `../testing/${name}.ts`));
 }

@@ -6,7 +6,6 @@ import { readFileSync, statSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { dirname, isAbsolute, join } from "node:path";
 import { cwd } from "node:process";
-import { URL, fileURLToPath } from "node:url";
 
 import { EMPTY, NETWORK, builtinName } from "./node-modules.mjs";
 import { importTool, isOfProject, manifestOf, packageOf } from "./packages.mjs";
@@ -46,7 +45,7 @@ export function webBuildsForTests() {
  * @param {object} tools The packages that keep that variant.
  */
 function globalForm(tools) {
-  const [standIn, source] = ["\0bellwether-form.cjs", fileURLToPath(new URL("../testing/form.ts", import.meta.url))];
+  const [standIn, source] = ["\0bellwether-form.cjs", join(import.meta.dirname, "../testing/form.ts")];
   return {
     name: "bellwether-global-form",
     /** @type {(id: string, importer: string | undefined) => string | null} */

@@ -1,6 +1,6 @@
 // What the declarations of `jco guest-types` tell about the world of a project.
 
-import { existsSync, readFileSync, readdirSync, statSync } from "node:fs";
+import { globSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 
 /** The version that `component-host.ts` imports. */
@@ -11,8 +11,7 @@ const CONTRACT = "1.3.0";
  * @param {string} folder
  */
 export function readTypes(folder) {
-  const names = existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: "utf8" }) : [];
-  const paths = names.filter((name) => name.endsWith(".d.ts")).map((name) => join(folder, name));
+  const paths = globSync("**/*.d.ts", { cwd: folder }).map((name) => join(folder, name));
   // jco leaves the files of earlier worlds in the folder, so the latest comes first.
   const texts = paths.sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs).map((path) => readFileSync(path, "utf8"));
   /** @type {Map<string, string>} */
