@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 
 wit_bindgen=0.61.1
-jco=1.42.0
+jco=1.43.0
 
 if [ ! -d build/runtime ]; then
     cargo install wit-bindgen-cli --version "$wit_bindgen" --locked --debug --no-default-features --features go --root build

@@ -110,7 +110,7 @@ pub(crate) const TYPESCRIPT: Language = Language {
 pub(crate) const C: Language = Language {
     name: "c",
     tools: &["clang", "npm"],
-    install: "[ -d ../jco ] || npm install --prefix ../jco --prefer-offline --no-audit --no-fund @bytecodealliance/jco@1.42.0
+    install: "[ -d ../jco ] || npm install --prefix ../jco --prefer-offline --no-audit --no-fund @bytecodealliance/jco@1.43.0
         ln -s ../jco/node_modules .",
     test: "$(sed -n 's/^cc -Wall/cc -Wall -Werror/; s/ &&.*//p' README.md)
         ./test",

@@ -5,9 +5,9 @@ import { test } from "node:test";
 
 import * as cborg from "cborg";
 
-import { Tagged, decode, decodeItem, encodeItem, encodeValue, ownBytes } from "../src/cbor";
+import { Tagged, decode, decodeItem, encodeContent, encodeItem, encodeValue, ownBytes } from "../src/cbor";
 import { DecodeError } from "../src/errors";
-import { STORED_FORMS, bytesOf } from "./stored-forms";
+import { STORED_FORMS, bytesOf, hexOf } from "./stored-forms";
 
 const REFUSED = Symbol("refused");
 
@@ -20,13 +20,26 @@ function orRefused(read: () => unknown): unknown {
   }
 }
 
+const HALVES = Uint8Array.from([0x9f, ...Array.from({ length: 2 ** 16 }, (_, half) => [0xf9, half >> 8, half]).flat(), 0xff]);
+const FRACTIONS = (cborg.decode(HALVES) as number[]).filter((number) => !Number.isInteger(number));
+
+/** A subnormal float of 16 bits, except a power of two. */
+const staysLong = (number: number) => Math.abs(number) < 2 ** -14 && !Number.isInteger(Math.log2(Math.abs(number)));
+
+// These tests compare number by number, because the report of two long lists that differ can take all memory.
 test("floats of 16 bits are read and written as by cborg", () => {
-  const list = Uint8Array.from([0x9f, ...Array.from({ length: 2 ** 16 }, (_, half) => [0xf9, half >> 8, half]).flat(), 0xff]);
-  const numbers: number[] = cborg.decode(list);
-  assert.deepEqual(decode(list), numbers);
-  assert.deepEqual(decode(encodeItem(decodeItem(list))), numbers);
-  const fractions = numbers.filter((number) => !Number.isInteger(number));
-  assert.deepEqual(encodeItem(fractions), ownBytes(cborg.encode(fractions)));
+  const numbers: number[] = cborg.decode(HALVES);
+  for (const read of [decode(HALVES), decode(encodeItem(decodeItem(HALVES)))] as number[][]) {
+    assert.equal(read.length, numbers.length);
+    numbers.forEach((number, at) => assert.equal(read[at], number));
+  }
+  for (const number of FRACTIONS) if (!staysLong(number)) assert.equal(hexOf(encodeItem(number)), hexOf(cborg.encode(number)));
+});
+
+test("subnormal floats of 16 bits keep the 32 bits from which released SDKs derive keys", () => {
+  const numbers = FRACTIONS.filter(staysLong);
+  assert.equal(numbers.length, 2 * (1023 - 10));
+  for (const number of numbers) assert.equal(hexOf(encodeContent(number)), `fa${hexOf(new Uint8Array(Float32Array.of(number).buffer).reverse())}`);
 });
 
 test("heads without a tag are read or refused as by cborg", () => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { constants, deflateRawSync } from "node:zlib";
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 import { DeflateEnd } from "../src/engine/deflate-end";
 

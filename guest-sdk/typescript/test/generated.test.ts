@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from "node:util";
 import { runInNewContext } from "node:vm";
 
 import * as cborg from "cborg";
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 import { decode, encodeContent, hasExactForm } from "../src/cbor";
 import { Cache, Float, Tagged } from "../src/index";

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 import { Cache, type CacheOptions } from "../src/index";
 import { reset } from "../src/testing";

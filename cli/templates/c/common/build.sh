@@ -16,5 +16,5 @@ command -v node >/dev/null || { echo "the build needs Node.js 26 or newer with n
 node check-node.mjs
 compile -O2 -g -Wall $WASM_CFLAGS -Ibindings \
     -o build/core.wasm component.c output.c {{logic}}.c bindings/{{world_snake}}.c bindings/{{world_snake}}_component_type.o
-[ -x node_modules/.bin/jco ] || npm install --silent --no-save --no-audit --no-fund @bytecodealliance/jco@1.42.0
+[ -x node_modules/.bin/jco ] || npm install --silent --no-save --no-audit --no-fund @bytecodealliance/jco@1.43.0
 node_modules/.bin/jco new build/core.wasm --wasi-reactor -o {{name}}.wasm

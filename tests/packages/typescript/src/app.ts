@@ -7,13 +7,13 @@ import { RELAYS, bills } from "./relays";
 
 export const app = new Hono()
   .post("/call", async (c) => {
-    const { name, server } = await c.req.json();
+    const { name, server } = await c.req.json<Record<"name" | "server", string>>();
     return Response.json(await CALLS[name]?.(server));
   })
   .post("/relay", async (c) => {
-    const { name, server, customer } = await c.req.json();
+    const { name, server, customer } = await c.req.json<Record<"name" | "server" | "customer", string>>();
     return RELAYS[name]?.(server, customer, c) ?? c.notFound();
   })
-  .post("/bills", async (c) => Response.json(await bills.getMany(await c.req.json())))
+  .post("/bills", async (c) => Response.json(await bills.getMany(await c.req.json<string[]>())))
   .post("/day", (c) => c.text(String(DateTime.utc(2030, 7, 1).toISODate())))
-  .post("/hours", async (c) => c.text(String(new TZDate(0, await c.req.json()).getHours())));
+  .post("/hours", async (c) => c.text(String(new TZDate(0, await c.req.json<string>()).getHours())));

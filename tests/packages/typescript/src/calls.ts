@@ -53,8 +53,8 @@ export const CALLS: Record<string, (server: string) => unknown> = {
     form.append("title", "é");
     return (await axios.post(`${server}/form`, form)).data;
   },
-  async ky(prefixUrl) {
-    const client = ky.create({ prefixUrl, retry: { limit: 2, delay: () => 1, methods: ["put"] } });
+  async ky(baseUrl) {
+    const client = ky.create({ baseUrl, retry: { limit: 2, delay: () => 1, methods: ["put"] } });
     let [attempts, progress] = [0, 0];
     const retry = { retryOnTimeout: true };
     return [
@@ -62,7 +62,7 @@ export const CALLS: Record<string, (server: string) => unknown> = {
       await client.put("busy-once", { json: [1] }).json(),
       await client.put("seen", { body: "text", onUploadProgress: ({ percent }) => (progress = percent) }).json(),
       (await client.get("moved", { redirect: "manual", throwHttpErrors: false })).status,
-      await client.get("missing", { hooks: { afterResponse: [() => undefined] } }).catch((error) => error.response.text()),
+      await client.get("missing", { hooks: { afterResponse: [() => undefined] } }).catch((error) => error.data),
       await client.put("silent", { json: {}, timeout: 50, retry, hooks: { beforeRetry: [() => void attempts++] } }).catch(nameOf),
       attempts,
       progress,

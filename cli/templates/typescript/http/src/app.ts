@@ -12,10 +12,12 @@ export const app = new Hono()
     return c.json(await reports.getOrCompute(id, compute, { expire: 60_000 }));
   })
   .post("/counters/:name", async (c) => {
-    const body = await c.req.json().catch(() => null);
-    if (!Number.isInteger(body?.by) || Math.abs(body.by) >= 2 ** 31) return c.text('send an integer as JSON, such as {"by": 1}', 400);
+    const by = (await c.req.json<{ by?: unknown } | null>().catch(() => null))?.by;
+    if (typeof by !== "number" || !Number.isInteger(by) || Math.abs(by) >= 2 ** 31) {
+      return c.text('send an integer as JSON, such as {"by": 1}', 400);
+    }
     // A `get` and then a `set` could lose the update of another request. `increment` and `update` do not.
-    return c.json({ count: await counters.increment(c.req.param("name"), body.by) });
+    return c.json({ count: await counters.increment(c.req.param("name"), by) });
   })
   .get("/limited/:user", async (c) => {
     const { allowed, remaining, retryAfter } = await limiter.take(c.req.param("user"));
