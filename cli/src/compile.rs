@@ -1,5 +1,6 @@
 //! `bellwether compile`: compiles components before they are needed.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use bellwether::runtime::Compiled;
@@ -31,11 +32,15 @@ pub(crate) async fn compile(settings: &Settings, options: &Options) -> Result<u8
     if options.files.is_empty() && guests.is_empty() && builder.stages().next().is_none() {
         return Err(Failure::usage("there is nothing to compile: name a component, or a configuration with stages or guests"));
     }
-    let mut components = Vec::new();
+    let (mut components, mut own_stages, mut tenants) = (Vec::new(), Vec::new(), BTreeSet::new());
     let is_whole = options.files.is_empty();
     if is_whole {
         builder = builder.fetch_stages().await?;
         for guest in guests {
+            let is_first = tenants.insert(guest.tenant_id().to_owned());
+            for stage in guest.stages().iter().filter(|_| is_first) {
+                own_stages.push((guest.tenant_id().to_owned(), stage.clone(), builder.fetch(stage.source()).await?));
+            }
             components.push((
                 Some(format!("guest {:?}", guest.name())),
                 guest.component().to_owned(),
@@ -50,6 +55,10 @@ pub(crate) async fn compile(settings: &Settings, options: &Options) -> Result<u8
         let mut compiler = builder.compiler()?;
         for (name, wasm, limits) in builder.stages().filter(|_| is_whole) {
             report(&format!("stage {name:?}"), compiler.compile_stage(name, wasm.clone(), limits.clone())?)?;
+        }
+        for (tenant, stage, component) in own_stages {
+            let done = compiler.compile_stage(stage.name(), component, stage.options().limits.clone())?;
+            report(&format!("stage {:?} of {tenant:?}", stage.name()), done)?;
         }
         components.into_iter().try_for_each(|(title, file, component)| {
             let done = compiler.compile(component)?;

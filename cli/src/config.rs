@@ -38,19 +38,23 @@ struct Check {
     /// The configuration. By default the one of --config.
     file: Option<PathBuf>,
 
-    /// Checks just what `serve` loads: the file needs a route, and guests without one are left out. If they have locks or caches, the file, --store or `BELLWETHER_STORE` has to name a store.
+    /// Checks just what `serve` loads: guests without a route are left out. If they have locks or caches, the file, --store or `BELLWETHER_STORE` has to name a store.
     #[arg(long)]
     serve: bool,
+
+    /// Leaves out the builds of guests and the stages of tenants. What remains are the faults for which a reload refuses the whole file.
+    #[arg(long, requires = "serve")]
+    skip_builds: bool,
 }
 
 /// Performs [`Options`].
 pub(crate) async fn config(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     match &options.action {
-        Action::Check(Check { file, serve }) => {
+        Action::Check(Check { file, serve, skip_builds }) => {
             let Some(file) = file.as_ref().or(settings.config()) else {
                 return Err(Failure::usage("there is no configuration to check: name its file"));
             };
-            Box::pin(serve::check_config(settings, file, *serve)).await.map_err(|why| refusal(file, why))?;
+            Box::pin(serve::check_config(settings, file, *serve, *skip_builds)).await.map_err(|why| refusal(file, why))?;
             output::line(&format!("{} is valid", file.display()))?;
         }
         Action::Sample => output::bytes(Config::sample().as_bytes())?,

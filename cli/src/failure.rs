@@ -6,7 +6,7 @@ use bellwether::error::{Error, Invalid, RegistryFault, Unavailable, UnavailableR
 use bellwether::own_files::FileError;
 
 /// A command that failed.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
     status: u8,
     text: String,

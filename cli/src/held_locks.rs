@@ -11,6 +11,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
 use crate::failure::{Failure, status};
+use crate::owner::LockOwner;
 use crate::settings::Settings;
 use crate::{output, prompt, time};
 
@@ -36,6 +37,9 @@ pub(crate) struct Options {
     /// for each primary.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    owner: LockOwner,
 }
 
 #[derive(Debug, Subcommand)]
@@ -104,8 +108,8 @@ impl From<TypeArgument> for LockType {
 /// Performs [`Options`].
 pub(crate) async fn locks(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     match &options.command {
-        Some(Action::Break(command)) => break_lock(settings, command, options.json || command.json).await,
-        None => list(settings, options.json).await,
+        Some(Action::Break(command)) => break_lock(settings, &options.owner, command, options.json || command.json).await,
+        None => list(settings, &options.owner, options.json).await,
     }
 }
 
@@ -116,8 +120,8 @@ pub(crate) async fn warn_of_refusals(store: Arc<dyn Store>) {
     }
 }
 
-async fn list(settings: &Settings, as_json: bool) -> Result<u8, Failure> {
-    let runtime = settings.shared_locks().await?;
+async fn list(settings: &Settings, owner: &LockOwner, as_json: bool) -> Result<u8, Failure> {
+    let runtime = settings.shared_locks(owner.guest()).await?;
     let held = runtime.locks().held_locks().await?;
     warn_of_refusals(runtime.lock_store()).await;
     let confirmations = runtime.locks().confirmations().await.unwrap_or_default();
@@ -206,9 +210,9 @@ fn label(holder: &HolderInfo) -> Option<&str> {
     holder.label.as_ref().map(Holder::as_str)
 }
 
-async fn break_lock(settings: &Settings, options: &Break, as_json: bool) -> Result<u8, Failure> {
+async fn break_lock(settings: &Settings, owner: &LockOwner, options: &Break, as_json: bool) -> Result<u8, Failure> {
     prompt::check_terminal(options.yes, "it breaks a lock")?;
-    let locks = settings.shared_locks().await?.locks();
+    let locks = settings.shared_locks(owner.guest()).await?.locks();
     let lock = find(&locks, options).await?;
     let chosen: Vec<_> = lock.holders().iter().filter(|holder| is_chosen(holder, options.fingerprint.as_deref())).collect();
     if chosen.is_empty() {

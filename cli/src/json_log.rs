@@ -13,7 +13,7 @@ use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::fmt::format::{JsonFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields as _, FormattedFields};
-use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::registry::{LookupSpan, Registry};
 
 use crate::log_queue::LogQueue;
 use crate::traces;
@@ -82,8 +82,19 @@ pub(crate) fn line(level: Level, mut fields: Fields) -> String {
     printable::json(format!("{}\n", Value::Object(fields)))
 }
 
+/// The id and the function of the plugin's call around a span. The log's own search ends at a span that only traces have.
+fn of_call(span: Option<&Id>) -> Option<Fields> {
+    tracing::dispatcher::get_default(|dispatch| {
+        let current = dispatch.current_span();
+        let span = dispatch.downcast_ref::<Registry>()?.span(span.or(current.id())?)?;
+        let call = span.scope().find(|span| span.name() == "plugin_call")?;
+        serde_json::from_str(call.extensions().get::<FormattedFields<JsonFields>>()?).ok()
+    })
+}
+
 /// Adds the ids of this span, or else those of the current one.
 fn in_trace(mut fields: Fields, span: Option<&Id>) -> Fields {
+    fields.extend(of_call(span).unwrap_or_default());
     if let Some(ids) = traces::ids(span) {
         fields.insert("trace_id".to_owned(), ids.trace_id().to_string().into());
         if traces::are_exported() {

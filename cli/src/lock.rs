@@ -11,6 +11,7 @@ use self::target::{Mode, Target};
 use self::wait::WaitOptions;
 use crate::failure::Failure;
 use crate::metrics::Metrics;
+use crate::owner::LockOwner;
 use crate::settings::Settings;
 use crate::signals::{self, Signals};
 use crate::{output, time};
@@ -88,6 +89,9 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     wait: WaitOptions,
+
+    #[command(flatten)]
+    owner: LockOwner,
 
     /// How long the command has between SIGTERM and SIGKILL. If the lease is running out, it has at most a third of the lease.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = time::parse, allow_hyphen_values = true)]
@@ -189,7 +193,7 @@ pub(crate) async fn lock(settings: &Settings, options: &Options) -> Result<u8, F
     let mut signals = Signals::listen()?;
     options.metrics.serve()?;
     let mut locks = tokio::select! {
-        runtime = options.wait.store(settings) => runtime?.locks(),
+        runtime = options.wait.store(settings, &options.owner) => runtime?.locks(),
         signal = signals.next() => return Ok(signals::exit_status(signal.as_raw())),
     };
     if let Some(quorum) = options.quorum.flatten() {

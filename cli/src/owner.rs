@@ -1,4 +1,4 @@
-//! Whose cache a command uses, and so which prefix and keys it has.
+//! Whose caches or locks a command uses, and so which prefix and keys it has.
 
 use bellwether::cache::{Cache, Inventory};
 use bellwether::{Caches, Error, Runtime};
@@ -15,9 +15,23 @@ const NAMED_PREFIXES: usize = 5;
 /// The option that names the owner.
 #[derive(Debug, Args)]
 pub(crate) struct Owner {
-    /// Uses the caches of this guest of the configuration, with its prefix and its keys.
+    /// Uses the caches of this guest or tenant of the configuration, with its prefix, keys and stages.
     #[arg(long, value_name = "NAME")]
+    pub(crate) guest: Option<String>,
+}
+
+/// The same for locks.
+#[derive(Debug, Args)]
+pub(crate) struct LockOwner {
+    /// Uses the locks of this guest or tenant of the configuration, with its prefix.
+    #[arg(long, value_name = "NAME", global = true)]
     guest: Option<String>,
+}
+
+impl LockOwner {
+    pub(crate) fn guest(&self) -> Option<&str> {
+        self.guest.as_deref()
+    }
 }
 
 /// The options that say whose caches a command uses, and with which stages.
@@ -53,7 +67,7 @@ impl Owner {
         name: &'a str,
         stages: &'a Stages,
     ) -> Result<OwnedCache<'a>, Failure> {
-        let (runtime, inventory) = settings.shared_caches(self.guest.as_deref(), stages).await?;
+        let (runtime, inventory) = settings.shared_caches(self.guest.as_deref(), stages, false).await?;
         let (caches, unclear) = inventory.owner_of(name)?;
         Ok(OwnedCache { runtime, caches, name, stages, namesakes: inventory.only_cache(name), unclear })
     }
@@ -62,7 +76,7 @@ impl Owner {
 impl CacheAccess {
     /// All caches that the options mean.
     pub(crate) async fn inventory(&self, settings: &Settings) -> Result<(Runtime, Inventory), Failure> {
-        settings.shared_caches(self.owner.guest.as_deref(), &self.stages).await
+        settings.shared_caches(self.owner.guest.as_deref(), &self.stages, true).await
     }
 
     pub(crate) async fn cache<'a>(&'a self, settings: &Settings, name: &'a str) -> Result<OwnedCache<'a>, Failure> {

@@ -140,7 +140,7 @@ async fn load(settings: &Settings, runtime: &Runtime, options: &Options) -> Resu
     let source = source(component, configured.as_ref(), options.sha256)?;
     options.rights.warn_of_replaced(configured.as_ref());
     let tenant =
-        settings.tenant(runtime, component, configured.as_ref(), |given| policy(given, &options.rights, options.timeout))?;
+        settings.tenant(runtime, component, configured.as_ref(), |given| policy(given, &options.rights, options.timeout)).await?;
     // The run starts it at once, and has an exit status for each way in which a start can fail.
     Ok(tenant.load(source.without_trial_start()).await?)
 }

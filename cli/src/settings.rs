@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use bellwether::cache::Inventory;
-use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
+use bellwether::config::{Config, ConfiguredGuest, ConfiguredOwners, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
 use bellwether::oci::Reference;
 use bellwether::runtime::{
-    CallLimits, CompileLimits, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy,
+    CallLimits, CompileLimits, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy, TenantQuotas,
 };
 use bellwether::store::StoreBuilder;
 use bellwether::store::address::{Credentials, CredentialsProvider, password_of};
@@ -153,44 +153,58 @@ impl Settings {
         self.build(self.builder(config, stages)?.pooled_instances(0), stages).await
     }
 
-    /// The runtime for a command that works only on caches, and the caches that its prefix and its `guest` mean.
+    /// The runtime for a command that works only on caches, and the caches that its prefix and its `guest` mean. A command that `is_for_all`
+    /// tenants gets the stages of all.
     ///
     /// # Errors
     /// As [`Settings::runtime`], and for a store in memory, as that begins empty and ends with the command.
-    pub(crate) async fn shared_caches(&self, guest: Option<&str>, stages: &Stages) -> Result<(Runtime, Inventory), Failure> {
+    pub(crate) async fn shared_caches(
+        &self,
+        guest: Option<&str>,
+        stages: &Stages,
+        is_for_all: bool,
+    ) -> Result<(Runtime, Inventory), Failure> {
         let config = self.read_config()?.map(|config| self.with_addresses(config));
-        let owners = config.as_ref().map(Config::owners);
-        if let Some(guest) = guest.filter(|guest| !owners.as_ref().is_some_and(|owners| owners.has(guest))) {
-            let similar = config.as_ref().and_then(|config| config.similar_guest(guest));
-            let remedy =
-                similar.map_or_else(|| "give --config a file that has it".to_owned(), |it| format!("did you mean {it:?}?"));
-            return Err(Failure::usage(format!("there is no guest {guest:?}: {remedy}")));
-        }
+        let owners =
+            guest.map(|guest| owners_with(config.as_ref(), guest)).transpose()?.or_else(|| config.as_ref().map(Config::owners));
         let store = self.store(config.as_ref())?;
         let runtime =
             self.build(self.builder(config, stages)?.store(shared(store, GIVE_STORE)?).pooled_instances(0), stages).await?;
-        let inherited = std::env::var(PREFIX).ok().filter(|prefix| !prefix.is_empty());
         let inventory = match owners {
-            Some(owners) => owners.inventory(&runtime.caches(), inherited.as_deref(), guest)?,
+            Some(owners) => Box::pin(owners.inventory(&runtime, inherited_prefix().as_deref(), guest, is_for_all)).await?,
             None => runtime.inventory(),
         };
         Ok((runtime, inventory))
     }
 
-    /// The runtime for a command that works only on locks.
+    /// The tenant of a guest on the shared stores, for a command that reads none of its values.
     ///
     /// # Errors
     /// As [`Settings::shared_caches`].
-    pub(crate) async fn shared_locks(&self) -> Result<Runtime, Failure> {
-        self.runtime_of_locks(|store| store).await
+    pub(crate) async fn shared_tenant(&self, guest: &str) -> Result<Tenant, Failure> {
+        let (config, stages) = (self.read_config()?.map(|config| self.with_addresses(config)), &Stages::default());
+        let owners = owners_with(config.as_ref(), guest)?;
+        let (prefix, id, policy) = owners.locate(self.prefix.as_deref(), inherited_prefix().as_deref(), guest)?;
+        let (store, lock_store) = (shared(self.store(config.as_ref())?, GIVE_STORE)?, self.lock_store(config.as_ref())?);
+        let builder = self.builder(config, stages)?.prefix(prefix).store(store).pooled_instances(0);
+        let runtime = self.build(lock_store.into_iter().fold(builder, RuntimeBuilder::lock_store), stages).await?;
+        Ok(runtime.tenant(id, policy.tenant_quotas(TenantQuotas::default()))?)
+    }
+
+    /// The runtime for a command that works only on locks. With a `guest`, these are the locks of its tenant.
+    ///
+    /// # Errors
+    /// As [`Settings::shared_caches`].
+    pub(crate) async fn shared_locks(&self, guest: Option<&str>) -> Result<Runtime, Failure> {
+        self.runtime_of_locks(guest, |store| store).await
     }
 
     /// The same for a command that waits for a store that is not up yet.
     ///
     /// # Errors
     /// As [`Settings::shared_locks`], but not for a store that cannot be reached.
-    pub(crate) async fn lazy_locks(&self) -> Result<Runtime, Failure> {
-        self.runtime_of_locks(|store| store.lazy(true)).await
+    pub(crate) async fn lazy_locks(&self, guest: Option<&str>) -> Result<Runtime, Failure> {
+        self.runtime_of_locks(guest, |store| store.lazy(true)).await
     }
 
     /// The stores that the options, the environment or a configuration name.
@@ -243,11 +257,11 @@ impl Settings {
         }
     }
 
-    /// The tenant of a guest, with the policy of the configuration as `extend` changes it.
+    /// The tenant of a guest, with its stages, and with the policy of the configuration as `extend` changes it.
     ///
     /// # Errors
     /// For an invalid configuration.
-    pub(crate) fn tenant(
+    pub(crate) async fn tenant(
         &self,
         runtime: &Runtime,
         component: &Path,
@@ -255,7 +269,13 @@ impl Settings {
         extend: impl FnOnce(GuestPolicy) -> GuestPolicy,
     ) -> Result<Tenant, Failure> {
         let policy = extend(policy_of(self.read_config()?.as_ref(), configured));
-        Ok(add_tenant(runtime, component, configured, policy)?)
+        // A listed tenant would have default quotas, and its id in every warning.
+        let Some(guest) = configured else { return Ok(runtime.unlisted_tenant(&component.display().to_string(), policy)?) };
+        let tenant = runtime.tenant(guest.tenant_id(), policy)?;
+        for stage in guest.stages() {
+            stage.load(&tenant).await?;
+        }
+        Ok(tenant)
     }
 
     /// The settings of the runtime without its store, and the guests of the configuration.
@@ -324,13 +344,19 @@ impl Settings {
         }
     }
 
-    async fn runtime_of_locks(&self, adjust: fn(StoreBuilder) -> StoreBuilder) -> Result<Runtime, Failure> {
+    async fn runtime_of_locks(&self, guest: Option<&str>, adjust: fn(StoreBuilder) -> StoreBuilder) -> Result<Runtime, Failure> {
         let (config, stages) = (self.read_config()?.map(|config| self.with_addresses(config)), &Stages::default());
         let store = match self.lock_store(config.as_ref())? {
             Some(store) => shared(store, "give --lock-store redis://HOST")?,
             None => shared(self.store(config.as_ref())?, GIVE_STORE)?,
         };
-        self.build(self.builder(config, stages)?.lock_store(adjust(store)).pooled_instances(0), stages).await
+        let prefix = guest.map(|guest| {
+            let owners = owners_with(config.as_ref(), guest)?;
+            let (of_store, _, policy) = owners.locate(self.prefix.as_deref(), inherited_prefix().as_deref(), guest)?;
+            Ok::<_, Failure>(of_store + &policy.prefix)
+        });
+        let builder = prefix.transpose()?.into_iter().fold(self.builder(config, stages)?, RuntimeBuilder::prefix);
+        self.build(builder.lock_store(adjust(store)).pooled_instances(0), stages).await
     }
 
     async fn build(&self, builder: RuntimeBuilder, stages: &Stages) -> Result<Runtime, Failure> {
@@ -471,21 +497,17 @@ pub(crate) fn policy_of(config: Option<&Config>, configured: Option<&ConfiguredG
     configured.map(ConfiguredGuest::policy).or(config.map(Config::guest_policy)).cloned().unwrap_or_else(own_program)
 }
 
-/// Adds the tenant of a guest.
-///
-/// # Errors
-/// For a policy that cannot be used.
-pub(crate) fn add_tenant(
-    runtime: &Runtime,
-    component: &Path,
-    configured: Option<&ConfiguredGuest>,
-    policy: GuestPolicy,
-) -> Result<Tenant, Error> {
-    match configured {
-        Some(guest) => runtime.tenant(guest.name(), policy),
-        // A listed tenant would have default quotas, and its id in every warning.
-        None => runtime.unlisted_tenant(&component.display().to_string(), policy),
-    }
+/// The tenants of a configuration that has this guest or tenant.
+fn owners_with(config: Option<&Config>, guest: &str) -> Result<ConfiguredOwners, Failure> {
+    config.map(Config::owners).filter(|owners| owners.has(guest)).ok_or_else(|| {
+        let similar = config.and_then(|config| config.similar_guest(guest));
+        let remedy = similar.map_or_else(|| "give --config a file that has it".to_owned(), |it| format!("did you mean {it:?}?"));
+        Failure::usage(format!("there is no guest {guest:?}: {remedy}"))
+    })
+}
+
+fn inherited_prefix() -> Option<String> {
+    std::env::var(PREFIX).ok().filter(|prefix| !prefix.is_empty())
 }
 
 /// The policy of a guest without a configuration: all locks and caches, and no limit on its output. The user started it like any program.

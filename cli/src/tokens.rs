@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether::Error;
-use bellwether::lock::{Guard, Holder, LockHandle, LockOptions, Locks};
+use bellwether::lock::{Guard, Holder, LockHandle, LockOptions};
 use bellwether::own_files::{FileError, PrivateDraft, Replace};
 use bellwether::store::Token;
 use clap::Args;
@@ -15,6 +15,7 @@ use clap::Args;
 use crate::failure::{Failure, status};
 use crate::lock::target::{Mode, Target};
 use crate::lock::wait::{self, WaitOptions};
+use crate::owner::LockOwner;
 use crate::settings::Settings;
 use crate::signals::{self, Signals};
 use crate::{lock, output};
@@ -53,6 +54,9 @@ pub(crate) struct Acquire {
     #[command(flatten)]
     wait: WaitOptions,
 
+    #[command(flatten)]
+    owner: LockOwner,
+
     /// The holder's label in `bellwether locks`: a word of at most 64 characters. The default is HOST:PID of this program.
     #[arg(long, value_name = "LABEL", value_parser = lock::label)]
     holder: Option<Holder>,
@@ -83,6 +87,9 @@ pub(crate) struct Extend {
     /// Reads the token from this file and writes the new one to it. With -, reads standard input and prints the new one.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+
+    #[command(flatten)]
+    owner: LockOwner,
 }
 
 /// Releases a lock that `acquire` left held.
@@ -100,6 +107,9 @@ pub(crate) struct Release {
     /// Reads the token from this file. With -, reads standard input.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+
+    #[command(flatten)]
+    owner: LockOwner,
 }
 
 /// Performs [`Acquire`].
@@ -108,7 +118,7 @@ pub(crate) async fn acquire(settings: &Settings, options: &Acquire) -> Result<u8
     // If the file cannot be written, fail before the lock is acquired.
     let file = TokenFile::of(options.token_file.as_deref(), None)?;
     let mut locks = tokio::select! {
-        runtime = options.wait.store(settings) => runtime?.locks(),
+        runtime = options.wait.store(settings, &options.owner) => runtime?.locks(),
         signal = signals.next() => return Ok(signals::exit_status(signal.as_raw())),
     };
     if let Some(holder) = &options.holder {
@@ -135,7 +145,7 @@ pub(crate) async fn acquire(settings: &Settings, options: &Acquire) -> Result<u8
 pub(crate) async fn extend(settings: &Settings, options: &Extend) -> Result<u8, Failure> {
     let token = read(options.token_file.as_deref())?;
     let file = TokenFile::of(options.token_file.as_deref(), Some(&token))?;
-    let locks = open(settings).await?;
+    let locks = settings.shared_locks(options.owner.guest()).await?.locks();
     let guard = adopt(&locks.lock(&options.name).options(lock_options(options.lease)), &token).await?;
     let renewed = guard.renew().await;
     // The old token is invalid by now, so hand over the new one even if the renewal failed.
@@ -148,7 +158,7 @@ pub(crate) async fn extend(settings: &Settings, options: &Extend) -> Result<u8, 
 /// Performs [`Release`].
 pub(crate) async fn release(settings: &Settings, options: &Release) -> Result<u8, Failure> {
     let token = read(options.token_file.as_deref())?;
-    let locks = open(settings).await?;
+    let locks = settings.shared_locks(options.owner.guest()).await?.locks();
     let guard = adopt(&locks.lock(&options.name).options(lock_options(Duration::from_mins(1))), &token).await?;
     let released = guard.release().await;
     locks.wait_idle().await;
@@ -159,10 +169,6 @@ pub(crate) async fn release(settings: &Settings, options: &Release) -> Result<u8
 /// The options of a lock that no process renews.
 fn lock_options(lease: Duration) -> LockOptions {
     LockOptions { renew: false, ..lock::options_with_lease(lease) }
-}
-
-async fn open(settings: &Settings) -> Result<Locks, Failure> {
-    Ok(settings.shared_locks().await?.locks())
 }
 
 async fn adopt(lock: &LockHandle, token: &str) -> Result<Guard, Failure> {

@@ -188,8 +188,22 @@ tests:
         exp_alerts:
           - exp_labels: { instance: bad, severity: warning }
             exp_annotations:
-              summary: "bad refused its new configuration."
-              description: "It serves with the old one, but its next start may fail. The log says why."
+              summary: "bad refused its new configuration, or a part of it."
+              description: "It serves with the old settings or builds, which its next start will not have. The log says why."
+
+  - name: a guest that does not load is named
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_guest_last_load_successful{instance="a",guest="bad"}', values: 1 0x10 }
+      - { series: 'bellwether_guest_last_load_successful{instance="a",guest="good"}', values: 1 0 0 1x8 }
+    alert_rule_test:
+      - alertname: BellwetherGuestNotLoaded
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { instance: a, guest: bad, severity: warning }
+            exp_annotations:
+              summary: "a cannot load the guest bad."
+              description: "The guest has its former build, or answers 503. The log says why."
 
   - name: refused requests are no server errors
     interval: 1m

@@ -152,8 +152,17 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refused its new configuration."
-          description: "It serves with the old one, but its next start may fail. The log says why."
+          summary: "{{ $labels.instance }} refused its new configuration, or a part of it."
+          description: "It serves with the old settings or builds, which its next start will not have. The log says why."
+
+      - alert: BellwetherGuestNotLoaded
+        expr: bellwether_guest_last_load_successful == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the guest {{ $labels.guest }}."
+          description: "The guest has its former build, or answers 503. The log says why."
 
       - alert: BellwetherServerErrors
         expr: |

@@ -36,7 +36,11 @@ pub fn component(package: &str) -> Result<PathBuf> {
 pub fn target() -> Result<PathBuf> {
     // Cargo marks the directory, and promises nothing about the folders inside it.
     let program = std::env::current_exe()?;
-    Ok(program.ancestors().find(|folder| folder.join("CACHEDIR.TAG").exists()).context("a test is not in a target directory")?.to_owned())
+    Ok(program
+        .ancestors()
+        .find(|folder| folder.join("CACHEDIR.TAG").exists())
+        .context("a test is not in a target directory")?
+        .to_owned())
 }
 
 /// Cargo's message about a build result.

@@ -89,14 +89,23 @@ struct Which {
     tag: Option<String>,
 }
 
-/// Deletes all entries of a cache.
+/// Deletes all entries of a cache, or all data of a tenant.
 ///
 /// Asks first. Also resets its rate limiters. Prints the number of deleted entries. The exit status is 1 if the cache was empty, or the answer was no.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  bellwether cache clear prices --yes")]
+#[command(after_help = "\
+Examples:
+  bellwether cache clear prices --yes
+  bellwether cache clear --all --guest south --config bellwether.toml     after the customer has left")]
 struct Clear {
     /// The cache's name.
-    cache: String,
+    #[arg(required_unless_present = "all")]
+    cache: Option<String>,
+
+    /// Deletes the entries, tags and rate limiters of all caches of the tenant that --guest names, and breaks its locks that have over
+    /// five minutes left. Stop serving the tenant first. Responses in HTTP caches stay. The exit status is 0 even if it had no data.
+    #[arg(long, conflicts_with = "cache", requires = "guest")]
+    all: bool,
 
     /// Does not ask.
     #[arg(short, long)]
@@ -146,17 +155,28 @@ async fn invalidate(settings: &Settings, command: &Invalidate) -> Result<u8, Fai
 
 async fn clear(settings: &Settings, command: &Clear) -> Result<u8, Failure> {
     prompt::check_terminal(command.yes, "it clears a cache")?;
-    let stages = Stages::default();
-    let owned = command.owner.cache(settings, &command.cache, &stages).await?;
+    let (stages, Some(name)) = (Stages::default(), &command.cache) else { return clear_tenant(settings, command).await };
+    let owned = command.owner.cache(settings, name, &stages).await?;
     let cache = owned.open()?;
     let under =
         Some(owned.caches.prefix().as_str()).filter(|it| !it.is_empty()).map_or_else(String::new, |it| format!(" under {it:?}"));
-    if !command.yes && !prompt::confirm(&format!("Delete all entries of the cache {:?}{under}? [y/N] ", command.cache)).await? {
+    if !command.yes && !prompt::confirm(&format!("Delete all entries of the cache {name:?}{under}? [y/N] ")).await? {
         return Err(Failure::new(status::ABSENT, "left as it is"));
     }
     let (deleted, had_limiters) = cache.clear_with_limiters().await?;
     owned.note_other_tenants().await;
     report_deleted(deleted, command.json).map(|status| if had_limiters { 0 } else { status })
+}
+
+async fn clear_tenant(settings: &Settings, command: &Clear) -> Result<u8, Failure> {
+    let tenant = settings.shared_tenant(command.owner.guest.as_deref().unwrap_or_default()).await?;
+    let question = format!("Delete all data of the tenant {:?} under {:?}? [y/N] ", tenant.id(), tenant.prefix().as_str());
+    if !command.yes && !prompt::confirm(&question).await? {
+        return Err(Failure::new(status::ABSENT, "left as it is"));
+    }
+    // Only the deletion of a removed tenant breaks its locks.
+    tenant.remove().await;
+    report_deleted(tenant.delete_data().await?, command.json).map(|_| 0)
 }
 
 fn report_deleted(deleted: u64, as_json: bool) -> Result<u8, Failure> {

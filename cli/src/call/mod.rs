@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 use bellwether::config::ConfiguredGuest;
 use bellwether::printable::shell_word;
 use bellwether::runtime::{
-    AnyWorld, Capture, ComponentDigest, ComponentInfo, ComponentKind, ComponentSource, DynamicCallError, FetchedComponent,
-    GuestRun, Output, Plugin,
+    AnyWorld, Capture, ComponentDigest, ComponentInfo, ComponentKind, ComponentSource, FetchedComponent, GuestRun, Output, Plugin,
 };
 use bellwether::{Runtime, Tenant};
 use clap::Args;
@@ -15,6 +14,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use wasmtime::component::Val;
 
+use self::body::BodyCall;
 use self::invocation::Invocation;
 use self::platform::Answer;
 use crate::debugging::{self, Debugger};
@@ -24,8 +24,10 @@ use crate::settings::Settings;
 use crate::signals::{self, Signals};
 use crate::stages::Stages;
 use crate::world::{Function, World};
+use crate::world_source::WorldOptions;
 use crate::{output, run, time, world_source};
 
+mod body;
 mod invocation;
 mod platform;
 mod reader;
@@ -49,6 +51,11 @@ pub(crate) struct Options {
     /// A function with its arguments. Several calls are made one after the other.
     #[arg(value_name = "CALL")]
     calls: Vec<String>,
+
+    /// The arguments as the JSON body of a request to `serve`, or `@FILE`, or `@-` for stdin. CALL is then only the function's name, and
+    /// the result is printed as `serve` would answer.
+    #[arg(long, value_name = "JSON", conflicts_with = "parallel")]
+    body: Option<String>,
 
     /// Lets N callers make the calls at the same time. Each result is printed when it comes, with its caller and the time since the start.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -86,6 +93,7 @@ Examples:
   bellwether call tickets.wasm                                    lists its functions
   bellwether call tickets.wasm 'sell(\"Hamlet\")'
   bellwether call tickets.wasm 'sell(\"Hamlet\")' --parallel 8      callers take turns at its lock
+  bellwether call tickets.wasm sell --body @request.json          repeats a request to `serve`
   bellwether call rule.wasm 'pricing.discount({total: 900})' --import stock=3 --json";
 
 /// Performs [`Options`].
@@ -111,8 +119,9 @@ async fn load_and_call(settings: &Settings, runtime: &Runtime, options: &Options
     let file = configured.as_ref().map_or(&*options.component, ConfiguredGuest::component);
     let source = run::source(file, configured.as_ref(), options.sha256)?;
     options.rights.warn_of_replaced(configured.as_ref());
-    let tenant =
-        settings.tenant(runtime, file, configured.as_ref(), |policy| run::policy(policy, &options.rights, options.timeout))?;
+    let tenant = settings
+        .tenant(runtime, file, configured.as_ref(), |policy| run::policy(policy, &options.rights, options.timeout))
+        .await?;
     let component = tenant.fetch(source).await?;
     let unusable = |why: &str| Failure::new(status::UNUSABLE, format!("{}: it {why}", file.display()));
     let info = ComponentInfo::read(component.clone())?;
@@ -122,17 +131,25 @@ async fn load_and_call(settings: &Settings, runtime: &Runtime, options: &Options
         _ => settings.refusal(&info).map_or(Ok(()), |why| Err(unusable(&why)))?,
     }
     let world = world_source::of_component(&component, &runtime.reading_trial()).map_err(|why| unusable(&why))?;
-    if options.calls.is_empty() {
+    let mut with_body = None;
+    if let Some(body) = &options.body {
+        let of_platform = WorldOptions::default().or_of(configured.as_ref())?;
+        with_body = Some(BodyCall::new(of_platform.as_ref().unwrap_or(&world), &options.calls, body).await?);
+    } else if options.calls.is_empty() {
         return list(&world, options.json).map(|()| 0);
     }
     // A wrong name is reported before the compiler runs, which can take many seconds.
-    let invocations = options.calls.iter().map(|text| Invocation::parse(&world, text)).collect::<Result<Vec<_>, _>>()?;
+    let invocations = options.calls.iter().filter(|_| with_body.is_none());
+    let invocations = invocations.map(|text| Invocation::parse(&world, text)).collect::<Result<Vec<_>, _>>()?;
     let plugin = load(runtime, &tenant, component, &world, &options.answers).await?;
     let env = options.rights.env()?;
     let with_mark = |mark: &str| {
         let stderr = || Output::Capture(Capture::stderr_lines(mark));
         plugin.with_settings(GuestRun { env: env.clone(), ..GuestRun::default() }.stdout(stderr()).stderr(stderr()))
     };
+    if let Some(call) = with_body {
+        return call.make(&with_mark("")).await;
+    }
     // No call is made unless all arguments are right.
     let (plugin, mut calls) = (with_mark(""), Vec::new());
     for invocation in &invocations {
@@ -176,11 +193,7 @@ async fn make_calls(
     let mut status = 0;
     for (function, arguments) in calls {
         let result = plugin.call_values(function.interface_name().as_deref(), &function.wit.name, arguments.clone()).await;
-        let result = result.map_err(|why| match why {
-            DynamicCallError::Guest(why) => why.into(),
-            DynamicCallError::ResultTooLarge(_) => Failure::new(status::LIMIT, why.to_string()),
-            why => Failure::new(status::UNUSABLE, why.to_string()),
-        })?;
+        let result = result.map_err(body::failure)?;
         print(result.as_ref())?;
         if matches!(result, Some(Val::Result(Err(_)))) {
             status = status::ABSENT;

@@ -32,6 +32,7 @@ mod inputs;
 mod report;
 mod serializer;
 mod stage;
+mod type_difference;
 mod values;
 mod variants;
 mod world;

@@ -1,12 +1,13 @@
 //! Compares a plugin with the world of its platform.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use bellwether::Runtime;
 use bellwether::runtime::{ComponentInfo, FetchedComponent, GuestPolicy, ReadingTrial};
-use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeOwner, WorldItem, WorldKey};
+use wit_bindgen_core::wit_parser::{WorldItem, WorldKey};
 
 use super::report::Report;
+use super::type_difference::first_difference;
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::world::{Function, Items, World};
@@ -62,17 +63,17 @@ const NOTHING: &str = "nothing";
 fn differences(platform: &World, plugin: &World, needed: &[&str]) -> Vec<Difference> {
     let (mut found, exported, imported) = (Vec::new(), by_name(plugin, plugin.exports()), by_name(platform, platform.imports()));
     for (key, item) in platform.exports() {
-        for Gap { name, wanted, present, is_missing } in gaps(platform, (key, item), plugin, &exported, false) {
+        for Gap { name, wanted, present, is_missing, place } in gaps(platform, (key, item), plugin, &exported, false) {
             let what =
                 if is_missing { format!("lacks the export `{name}`") } else { format!("exports `{name}` with another type") };
-            found.push(Difference { what, in_world: wanted, in_plugin: present });
+            found.push(Difference { what: what + &place, in_world: wanted, in_plugin: present });
         }
     }
     for (key, item) in plugin.imports().iter().filter(|(key, _)| needed.contains(&&*plugin.resolve.name_world_key(key))) {
-        for Gap { name, wanted, present, is_missing } in gaps(plugin, (key, item), platform, &imported, true) {
+        for Gap { name, wanted, present, is_missing, place } in gaps(plugin, (key, item), platform, &imported, true) {
             let what =
                 format!("imports `{name}`{}", if is_missing { ", which the world does not offer" } else { " with another type" });
-            found.push(Difference { what, in_world: present, in_plugin: wanted });
+            found.push(Difference { what: what + &place, in_world: present, in_plugin: wanted });
         }
     }
     found
@@ -94,6 +95,8 @@ struct Gap {
     wanted: String,
     present: String,
     is_missing: bool,
+    /// Where two types first differ, in brackets. Empty for other gaps.
+    place: String,
 }
 
 /// What `offered` lacks of one import or export. The linker of wasmtime has the same rules: versions have to be compatible, and types have to
@@ -116,15 +119,22 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
         let present = similar.map_or_else(|| NOTHING.to_owned(), |other| offers.resolve.name_world_key(other));
         let name = needs.resolve.name_world_key(key);
         let wanted = [name.clone()].into_iter().chain(wanted.iter().map(|function| format!("  {}", function.signature())));
-        return vec![Gap { wanted: wanted.collect::<Vec<_>>().join("\n"), name, present, is_missing: true }];
+        return vec![Gap {
+            wanted: wanted.collect::<Vec<_>>().join("\n"),
+            name,
+            present,
+            is_missing: true,
+            place: String::new(),
+        }];
     }
     let present: HashMap<_, _> = present.iter().map(|function| (&function.wit.name, function)).collect();
     let gap = |wanted: &Function<'_>| {
         let present = present.get(&wanted.wit.name).copied();
-        let fits = |present: &Function<'_>| {
-            same_types(wanted, present) && (!is_import || wanted.wit.kind.is_async() == present.wit.kind.is_async())
-        };
-        (!present.is_some_and(fits)).then(|| Gap {
+        // The world comes first, whichever side needs the function.
+        let place = present.and_then(|it| if is_import { first_difference(it, wanted) } else { first_difference(wanted, it) });
+        let has_kind = |present: Function<'_>| !is_import || wanted.wit.kind.is_async() == present.wit.kind.is_async();
+        (place.is_some() || !present.copied().is_some_and(has_kind)).then(|| Gap {
+            place: place.map(|place| format!(" ({place})")).unwrap_or_default(),
             name: wanted.name(),
             wanted: wanted.description().join("\n"),
             present: present.map_or_else(|| NOTHING.to_owned(), |present| present.description().join("\n")),
@@ -136,55 +146,9 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
         wanted: format!("resource {name}"),
         present: NOTHING.to_owned(),
         is_missing: true,
+        place: String::new(),
     };
     missing_resources.into_iter().map(resource).chain(wanted.iter().filter_map(gap)).collect()
-}
-
-fn same_types(one: &Function<'_>, other: &Function<'_>) -> bool {
-    let types = |function: &Function<'_>| function.wit.parameter_and_result_types().collect::<Vec<_>>();
-    one.wit.params.len() == other.wit.params.len() && all_same((one.world, &types(one)), (other.world, &types(other)))
-}
-
-/// Each pair of types is compared once, however often it is used.
-fn all_same((world, types): (&World, &[Type]), (other_world, others): (&World, &[Type])) -> bool {
-    let (mut open, mut compared) = (vec![(types.to_vec(), others.to_vec())], HashSet::new());
-    while let Some((types, others)) = open.pop() {
-        if types.len() != others.len() {
-            return false;
-        }
-        for (ty, other) in types.into_iter().zip(others).filter(|pair| compared.insert(*pair)) {
-            if outline(world, ty) != outline(other_world, other) {
-                return false;
-            }
-            open.push((world.parts(ty), other_world.parts(other)));
-        }
-    }
-    true
-}
-
-/// All that matters of a type, except for its parts. Only for a resource do its name and its interface matter.
-fn outline(world: &World, ty: Type) -> (&'static str, Vec<String>) {
-    let Some(kind) = world.kind(ty) else { return ("", vec![world.type_name(ty)]) };
-    let members = match kind {
-        TypeDefKind::Record(record) => record.fields.iter().map(|field| field.name.clone()).collect(),
-        TypeDefKind::Variant(variant) => {
-            variant.cases.iter().map(|case| format!("{} {}", case.name, case.ty.is_some())).collect()
-        }
-        TypeDefKind::Enum(cases) => cases.cases.iter().map(|case| case.name.clone()).collect(),
-        TypeDefKind::Flags(flags) => flags.flags.iter().map(|flag| flag.name.clone()).collect(),
-        TypeDefKind::Result(result) => vec![result.ok.is_some().to_string()],
-        TypeDefKind::FixedLengthList(_, length) => vec![length.to_string()],
-        TypeDefKind::Handle(Handle::Own(resource) | Handle::Borrow(resource)) => {
-            let Type::Id(resource) = world.dealias(Type::Id(*resource)) else { return ("", Vec::new()) };
-            let interface = match world.resolve.types[resource].owner {
-                TypeOwner::Interface(id) => world.resolve.canonicalized_id_of(id),
-                _ => None,
-            };
-            [world.type_name(ty)].into_iter().chain(interface).collect()
-        }
-        _ => Vec::new(),
-    };
-    (kind.as_str(), members)
 }
 
 #[cfg(test)]
@@ -232,24 +196,40 @@ mod tests {
             differences(&world("cash"), &world(of), &["my:shop/cash", "my:shop/card", "account"]).into_iter().map(|it| it.what)
         };
         assert_eq!(found("cash").count(), 0);
-        let expected = ["exports `pay` with another type", "imports `my:shop/card`, which the world does not offer"];
+        let pay =
+            "exports `pay` with another type (`account` is a resource of another interface or with another name in the plugin)";
+        let expected = [pay, "imports `my:shop/card`, which the world does not offer"];
         assert_eq!(found("card").collect::<Vec<_>>(), expected);
     }
 
     #[test]
     fn world_names_each_difference() {
-        let other_type = "exports `pricing.price` with another type";
+        let other_type = |place: &str| format!("exports `pricing.price` with another type ({place})");
         let changes = [
             ("export sell", "export sells", "lacks the export `sell`"),
             ("@1.2.0", "@2.0.0", "lacks the export `my:shop/pricing@1.2.0`"),
             ("price:", "cost:", "lacks the export `pricing.price`"),
-            ("total: u32", "total: u64", other_type),
-            ("total:", "sum:", other_type),
-            ("food, book", "book, food", other_type),
-            ("result<u32>", "result<_, u32>", other_type),
-            ("func(show: string)", "func() -> string", "exports `sell` with another type"),
+            ("total: u32", "total: u64", &other_type("`order.total` is `u32` in the world, and `u64` in the plugin")),
+            ("total:", "sum:", &other_type("`order` has the field `total` only in the world")),
+            ("total: u32", "total: u32, tip: u8", &other_type("`order` has the field `tip` only in the plugin")),
+            (
+                "food, book",
+                "book, food",
+                &other_type("`order.kinds` has the case `food` in the world where the plugin has `book`"),
+            ),
+            (
+                "result<u32>",
+                "result<_, u32>",
+                &other_type("the result is `result<u32>` in the world, and `result<_, u32>` in the plugin"),
+            ),
+            (
+                "func(show: string)",
+                "func() -> string",
+                "exports `sell` with another type (the world has 1 parameter, and the plugin 0)",
+            ),
             ("import stock", "import supply", "imports `supply`, which the world does not offer"),
             ("stock: func", "stock: async func", "imports `stock` with another type"),
+            ("-> u32; export", "; export", "imports `stock` with another type (only the world has a result)"),
         ];
         for (from, to, what) in changes {
             assert_eq!(after(from, to), [what], "{to}");

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::enclosing_locks::EnclosingLocks;
 use super::target::{Hold, Target};
 use crate::failure::{Failure, status};
+use crate::owner::LockOwner;
 use crate::settings::Settings;
 use crate::{output, time};
 
@@ -60,11 +61,11 @@ impl WaitOptions {
     ///
     /// # Errors
     /// As [`Settings::lazy_locks`] and [`Settings::shared_locks`].
-    pub(crate) async fn store(&self, settings: &Settings) -> Result<Runtime, Failure> {
+    pub(crate) async fn store(&self, settings: &Settings, owner: &LockOwner) -> Result<Runtime, Failure> {
         match self.wait {
-            Some(_) => settings.lazy_locks().await,
+            Some(_) => settings.lazy_locks(owner.guest()).await,
             // A wrong address has to be reported. A program that waits forever would never report it.
-            None => settings.shared_locks().await,
+            None => settings.shared_locks(owner.guest()).await,
         }
     }
 

@@ -23,7 +23,7 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use self::exact_labels::ExactLabels;
-pub(crate) use self::process::Digests;
+pub(crate) use self::process::{GuestState, GuestStates};
 use self::progress::Progress;
 use crate::failure::Failure;
 use crate::listen::{address, next_connection};
@@ -112,10 +112,10 @@ impl Metrics {
 #[derive(Clone, Default)]
 pub(crate) struct Readiness {
     is_ready: Arc<AtomicBool>,
-    digests: Arc<OnceLock<ReadDigests>>,
+    guests: Arc<OnceLock<ReadGuests>>,
 }
 
-type ReadDigests = Box<dyn Fn() -> Digests + Send + Sync>;
+type ReadGuests = Box<dyn Fn() -> GuestStates + Send + Sync>;
 
 impl Readiness {
     pub(crate) fn set(&self, is_ready: bool) {
@@ -128,8 +128,8 @@ impl Readiness {
     }
 
     /// Each scrape calls the function from now on.
-    pub(crate) fn show_digests(&self, read: impl Fn() -> Digests + Send + Sync + 'static) {
-        self.digests.get_or_init(|| Box::new(read));
+    pub(crate) fn show_guests(&self, read: impl Fn() -> GuestStates + Send + Sync + 'static) {
+        self.guests.get_or_init(|| Box::new(read));
     }
 }
 
@@ -176,8 +176,8 @@ impl Endpoints {
 
     fn page(&self) -> String {
         let mut page = self.recorder.render();
-        let read_digests = self.readiness.as_ref().and_then(|readiness| readiness.digests.get());
-        process::append(&mut page, &read_digests.map(|read| read()).unwrap_or_default());
+        let read_guests = self.readiness.as_ref().and_then(|readiness| readiness.guests.get());
+        process::append(&mut page, &read_guests.map(|read| read()).unwrap_or_default());
         page
     }
 }

@@ -10,11 +10,18 @@ use metrics_exporter_prometheus::formatting::sanitize_label_value;
 
 use super::exact_labels;
 
-/// The names of guests, and the digests of the builds that they serve.
-pub(crate) type Digests = std::collections::BTreeMap<Arc<str>, ComponentDigest>;
+/// The guests that have routes, by their names.
+pub(crate) type GuestStates = std::collections::BTreeMap<Arc<str>, GuestState>;
+
+pub(crate) struct GuestState {
+    /// That of the build that it serves.
+    pub(crate) digest: Option<ComponentDigest>,
+    /// Whether its last load has failed.
+    pub(crate) has_failed: bool,
+}
 
 /// Adds the series to a page of metrics.
-pub(super) fn append(page: &mut String, guests: &Digests) {
+pub(super) fn append(page: &mut String, guests: &GuestStates) {
     let process = metrics_process::collector::collect();
     let seconds = process.cpu_seconds_total.map(|seconds| ("", seconds));
     family(page, "process_cpu_seconds_total", "counter", "processor time in the program and in the system", seconds);
@@ -33,11 +40,12 @@ pub(super) fn append(page: &mut String, guests: &Digests) {
     }
     let version = concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}");
     family(page, "bellwether_build_info", "gauge", "the version of the program", [(version, 1)]);
-    let labels = |name: &str, digest| {
-        format!("{{guest=\"{}\",digest=\"sha256:{digest}\"}}", sanitize_label_value(&exact_labels::for_exporter(name)))
-    };
-    let guests = guests.iter().map(|(name, digest)| (labels(name, digest), 1));
-    family(page, "bellwether_guest_info", "gauge", "the build that new requests get", guests);
+    let label = |name: &str| format!("guest=\"{}\"", sanitize_label_value(&exact_labels::for_exporter(name)));
+    let builds =
+        guests.iter().filter_map(|(name, it)| Some((format!("{{{},digest=\"sha256:{}\"}}", label(name), it.digest?), 1)));
+    family(page, "bellwether_guest_info", "gauge", "the build that new requests get", builds);
+    let loads = guests.iter().map(|(name, it)| (format!("{{{}}}", label(name)), u8::from(!it.has_failed)));
+    family(page, "bellwether_guest_last_load_successful", "gauge", "0 if a guest has its former build or none", loads);
 }
 
 /// Each series has its labels in braces, and its value.

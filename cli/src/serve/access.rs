@@ -7,8 +7,8 @@ use bellwether::runtime::{ResponseBody, problem_response};
 use http::uri::Authority;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 
-use super::guest::Guest;
 use super::listener::Address;
+use super::plan::PlannedGuest;
 use crate::failure::{Failure, status};
 
 /// What a route asks of its clients.
@@ -16,6 +16,8 @@ pub(super) enum Access {
     /// A handler decides by itself.
     Everybody,
     Token(BearerTokens),
+    /// Its tokens cannot be read. Deleting their file may have been meant to withdraw them.
+    Nobody,
     /// For a plugin without a token. A browser can reach loopback for any page that its user opens.
     NoBrowser {
         /// Whether the host has to be one that no page can own. A page could let its own name resolve to this machine.
@@ -25,10 +27,16 @@ pub(super) enum Access {
 
 impl Access {
     /// Refuses a plugin that everybody could call, unless the operator allows that.
-    pub(super) fn of_route(guest: &Guest, route: &HttpRoute, listen: &Address, allows_anonymous: bool) -> Result<Self, Failure> {
-        Ok(match (guest.tokens(), listen) {
+    pub(super) fn of_route(
+        guest: &PlannedGuest,
+        route: &HttpRoute,
+        listen: &Address,
+        allows_anonymous: bool,
+    ) -> Result<Self, Failure> {
+        let Ok(tokens) = &guest.tokens else { return Ok(Self::Nobody) };
+        Ok(match (tokens, listen) {
             (Some(tokens), _) => Self::Token(tokens.clone()),
-            (None, _) if guest.api().is_none() => Self::Everybody,
+            (None, _) if !guest.is_plugin => Self::Everybody,
             (None, Address::Tcp(_)) if listen.is_local() => Self::NoBrowser { needs_local_host: !route.has_host() },
             (None, Address::Tcp(address)) if !allows_anonymous => {
                 let why = format!(
@@ -47,13 +55,20 @@ impl Access {
     pub(super) fn refusal<B>(&self, request: &mut Request<B>) -> Option<Response<ResponseBody>> {
         match self {
             Self::Everybody => None,
+            Self::Nobody => {
+                let why = "the tokens of this guest cannot be read; the log of the server has the cause";
+                Some(problem_response(StatusCode::SERVICE_UNAVAILABLE, why))
+            }
             Self::Token(tokens) => {
                 let given = request.headers_mut().remove(header::AUTHORIZATION);
-                if given.as_ref().and_then(bearer_token).is_some_and(|token| tokens.contain(token)) {
-                    return None;
-                }
+                // RFC 6750, section 3: a request without a token gets no error code.
+                let challenge = match given.as_ref().and_then(bearer_token) {
+                    Some(token) if tokens.contain(token) => return None,
+                    Some(_) => r#"Bearer realm="bellwether", error="invalid_token""#,
+                    None => r#"Bearer realm="bellwether""#,
+                };
                 let mut response = problem_response(StatusCode::UNAUTHORIZED, "send this guest's token as `Authorization: Bearer TOKEN`");
-                response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+                response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
                 Some(response)
             }
             Self::NoBrowser { .. } if request.headers().contains_key(header::ORIGIN) => {

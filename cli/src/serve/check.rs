@@ -10,35 +10,39 @@ use bellwether::runtime::{ComponentInfo, ComponentKind};
 
 use super::Options;
 use super::apps::Apps;
-use super::guest::of_guest;
+use super::load::without_missing_directories;
+use super::plan::of_guest;
 use crate::failure::Failure;
 use crate::output;
 use crate::settings::Settings;
 
-/// Checks a configuration. Unless it `is_for_serve`, it needs no routes, and all its guests count.
+/// Checks a configuration. Unless it `is_for_serve`, its guests without a route count too.
 ///
 /// # Errors
 /// For anything that would keep a command from using it.
-pub(crate) async fn check_config(given: &Settings, file: &Path, is_for_serve: bool) -> Result<(), Failure> {
+pub(crate) async fn check_config(given: &Settings, file: &Path, is_for_serve: bool, skips_builds: bool) -> Result<(), Failure> {
     let settings = &given.for_checking(file.to_owned());
     let Some(config) = settings.read_config()? else { return Ok(()) };
     let stores = given.named_stores(Some(&config));
     let (options, routes) = (Options::default(), &config.http().routes);
     let with_route: BTreeSet<_> = routes.iter().map(HttpRoute::guest).collect();
     let others: Vec<_> = config.guests().filter(|guest| !is_for_serve && !with_route.contains(guest.name())).cloned().collect();
+    if skips_builds {
+        return Box::pin(Apps::try_file(settings, config, &options, stores)).await;
+    }
     let runtime = if is_for_serve || !routes.is_empty() {
-        let apps = Box::pin(Apps::try_start(settings, Some(config), &options)).await?;
+        let apps = Box::pin(Apps::try_start(settings, config, &options)).await?;
         match apps.check_stores(stores) {
             // The file may be checked on another machine than the one whose environment names the store.
             Err(why) if !is_for_serve => output::warn(&format!("`serve` would not start here: {why}")),
             checked => checked?,
         }
-        apps.runtime
+        apps.runtime().clone()
     } else {
         settings.trial_runtime(Some(config), &options.stages).await?
     };
     for guest in others {
-        load_alone(&runtime, &guest).await.map_err(|why| of_guest(Some(&guest), why))?;
+        load_alone(&runtime, &guest).await.map_err(|why| of_guest(Some(&guest), why.into()))?;
     }
     Ok(())
 }
@@ -47,9 +51,11 @@ pub(crate) async fn check_config(given: &Settings, file: &Path, is_for_serve: bo
 async fn load_alone(runtime: &Runtime, guest: &ConfiguredGuest) -> Result<(), Error> {
     let component = runtime.fetch(guest.source()).await?;
     let (info, tenant) = (ComponentInfo::read(component.clone())?, guest.tenant(runtime)?);
-    let policy = tenant.current_policy();
+    for stage in guest.stages() {
+        stage.load(&tenant).await?;
+    }
     // Only for its warnings.
-    _ = super::guest::without_missing_directories(guest.name(), &policy, &policy.grant.directories);
+    _ = without_missing_directories(guest.name(), guest.policy());
     match info.kind() {
         ComponentKind::HttpHandler { .. } => tenant.load_http(component).await.map(drop),
         // Only its platform can link a plugin.

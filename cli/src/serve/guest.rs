@@ -1,371 +1,188 @@
-//! A guest that is served: how it is loaded, what takes its place in a reload, and how `--watch` follows its component.
+//! A guest that is served: its rights, which follow the configuration at once, and its build, which follows when it has loaded.
 
-use std::convert::Infallible;
-use std::fs;
-use std::path::Path;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use bellwether::config::{BearerTokens, ConfiguredGuest};
-use bellwether::error::{Error, Invalid, RegistryFault};
-use bellwether::guest::Directory;
-use bellwether::oci::Reference;
-use bellwether::runtime::{
-    Capture, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy, GuestRun, HttpGuest, Output,
-};
-use bellwether::{Runtime, Tenant};
+use bellwether::Tenant;
+use bellwether::error::Error;
+use bellwether::runtime::GuestPolicy;
 use futures_util::FutureExt as _;
+use tokio::task::{AbortHandle, Id, JoinSet};
 
-use super::Options;
+use super::apps::Event;
+use super::file_version::FileVersion;
+use super::load::{Attempt, Build, Load, Origin, Read, Shared, is_missing};
 use super::plan::PlannedGuest;
-use super::plugin::{self, ServedApi};
+use super::slot::Slot;
+use super::stages::StageLoad;
+use super::watch;
 use crate::failure::{Failure, status};
-use crate::{json_log, output, settings};
 
-/// How often `--watch` looks at a file.
-const WATCH: Duration = Duration::from_millis(300);
-
-/// How often it asks a registry.
-const WATCH_REGISTRY: Duration = Duration::from_secs(5);
-
-/// The longest pause between pulls that fail, unless the registry asks for more.
-const MAX_PAUSE: Duration = Duration::from_mins(10);
-
-/// A guest, and where its component came from.
 pub(super) struct Guest {
-    /// Shared with the builds that have come before and after this one.
-    tenant: Arc<Tenant>,
+    pub(super) plan: Arc<PlannedGuest>,
     /// Shared with the routes to it.
-    handler: Arc<HttpGuest>,
-    /// `None` unless it is a plugin.
-    api: Option<Arc<ServedApi>>,
-    plan: PlannedGuest,
-    /// The file's version when it was last read.
-    read: Version,
-    /// The same for a tag: the last manifest that was pulled.
-    manifest: Option<ComponentDigest>,
-    may_use_store: bool,
+    pub(super) slot: Arc<Slot>,
+    /// `None` until its tenant could be added.
+    rights: Option<Rights>,
+    last: Option<Attempt>,
+    /// Builds that were replaced, until their requests have ended.
+    former: Vec<Arc<Build>>,
+    job: Option<Job>,
 }
 
-type Version = Option<(SystemTime, u64)>;
+struct Rights {
+    /// Keeps the tenant served.
+    tenant: Arc<Tenant>,
+    /// The same tenant with this guest's policy.
+    handle: Tenant,
+    given: GuestPolicy,
+}
+
+/// A load, or the wait for a change. Dropping it ends that.
+struct Job {
+    task: AbortHandle,
+    /// The plan and the file that a load has begun with.
+    load: Option<(Arc<PlannedGuest>, Option<FileVersion>)>,
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
 
 impl Guest {
-    /// Loads what is to be served, and changes nothing that is served. The result has the handler of `present` if the
-    /// component is the same, and its policy applies after [`Guest::apply_policy`].
-    pub(super) async fn prepare(
-        mut plan: PlannedGuest,
-        tenant: Arc<Tenant>,
-        present: Option<&Self>,
-        is_start: bool,
-        runtime: &Runtime,
-        options: &Options,
-    ) -> Result<Self, Failure> {
-        let policy = tenant.current_policy();
-        keep_prefix(&mut plan, &policy)?;
-        if plan.policy.get_encryption() != policy.get_encryption() {
-            return Err(needs_restart(&plan, "encryption", "only the keys in its file can change while it runs"));
-        }
-        let read = version(&plan.file);
-        let component = runtime.fetch(plan.source.clone()).await?;
-        let manifest = component.manifest_digest();
-        let may_use_store = plan.configured.is_some() || imports_store(&component);
-        let known: &[_] = if is_start || present.is_some() { &policy.grant.directories } else { &[] };
-        let usable = without_missing_directories(tenant.id(), &plan.policy, known);
-        let api = api(&plan, &component, present, runtime, options).await?;
-        let has_api = |present: &&Self| match (&present.api, &api) {
-            (Some(present), Some(api)) => present.is_like(api),
-            (present, api) => present.is_none() && api.is_none(),
+    pub(super) fn new(plan: Arc<PlannedGuest>, slot: Arc<Slot>) -> Self {
+        Self { plan, slot, rights: None, last: None, former: Vec::new(), job: None }
+    }
+
+    /// Whether it can take a new plan. Its build belongs to one tenant, and is of one kind.
+    pub(super) fn can_follow(&self, plan: &PlannedGuest) -> bool {
+        (&self.plan.tenant, self.plan.is_plugin) == (&plan.tenant, plan.is_plugin)
+    }
+
+    /// Applies as much of its plan as needs no build. Returns whether its policy has changed, and why it must load nothing.
+    pub(super) fn apply_rights(&mut self, tenant: &Arc<Tenant>) -> (bool, Result<(), Failure>) {
+        let has_build = self.slot.build().is_some();
+        let (policy, fault) = usable(&self.plan, self.rights.as_ref().filter(|_| has_build).map(|rights| &rights.given));
+        let is_new = self.rights.as_ref().is_none_or(|rights| rights.given != policy);
+        let applied = match &mut self.rights {
+            _ if !is_new => Ok(()),
+            Some(rights) if has_build => rights.set(policy),
+            // A new handle accepts a directory that is mounted later.
+            rights => tenant.with_own_policy(policy.clone()).map(|handle| {
+                *rights = Some(Rights { tenant: Arc::clone(tenant), handle, given: policy });
+                self.job = None;
+            }),
         };
-        let kept = present.filter(has_api).map(Self::handler).filter(|handler| handler.digest() == component.digest()).cloned();
-        if let Some(handler) = kept.clone().filter(|_| plan.policy == *policy) {
-            return Ok(Self { tenant, handler, api, plan, read, manifest, may_use_store });
+        (is_new && has_build, fault.and(applied.map_err(Failure::from)))
+    }
+
+    /// Begins a load, unless one for the same file and settings is under way. A slow build would otherwise start again with each reload.
+    pub(super) fn load(&mut self, name: &str, read: Option<Read>, stages: StageLoad, shared: &Shared, jobs: &mut JoinSet<Event>) {
+        let (version, Some(rights)) = (FileVersion::of(&self.plan.file), &self.rights) else { return };
+        let running = self.job.as_ref().and_then(|job| job.load.as_ref());
+        if running.is_some_and(|(plan, of_load)| *of_load == version && plan.loads_like(&self.plan)) {
+            return;
         }
-        tenant.check_policy(&usable).map_err(|why| refused_setting(&plan, why))?;
-        // The build has to start within its new limits, which its own tenant does not have yet. This also keeps its code compiled.
-        let _tried = try_start(tenant.id(), usable, api.as_deref(), component.clone(), runtime)
-            .await
-            .map_err(|why| of_guest(plan.configured.as_ref(), with_remedy(why, api.is_none(), &component)))?;
-        let handler = match kept {
-            Some(handler) => handler,
-            None => load_handler(&tenant, &plan, api.as_deref(), component, options).await?,
+        let load = Load {
+            shared: shared.clone(),
+            plan: Arc::clone(&self.plan),
+            tenant: rights.handle.clone(),
+            tenant_stages: stages,
+            present: self.slot.build(),
+            last: self.last.clone(),
         };
-        Ok(Self { tenant, handler, api, plan, read, manifest, may_use_store })
+        let (name, plan) = (name.to_owned(), Arc::clone(&self.plan));
+        let task = jobs.spawn(async move {
+            let crashed = |_| Attempt::failed(Origin::of(&plan), Failure::new(status::SYSTEM, "its load has crashed"));
+            Event::Loaded(name, Box::new(AssertUnwindSafe(load.run(read)).catch_unwind().await.unwrap_or_else(crashed)))
+        });
+        self.slot.set_loading(true);
+        self.job = Some(Job { task, load: Some((Arc::clone(&self.plan), version)) });
     }
 
-    /// False if its tenant has that policy already. Its idle instances then stay.
-    pub(super) fn apply_policy(&self) -> bool {
-        let is_new = self.plan.policy != *self.tenant.current_policy();
-        // It was checked, so only a directory that was deleted just now can fail.
-        if is_new && let Err(why) = self.tenant.set_policy(self.plan.policy.clone()) {
-            output::warn(&format!("the former rights and limits go on: {why}"));
+    /// Waits for the next change of its component.
+    pub(super) fn watch(&mut self, name: &str, shared: &Shared, jobs: &mut JoinSet<Event>) {
+        let known = self.last.as_ref().map(|last| last.origin.clone()).unwrap_or_default();
+        let (name, plan, runtime) = (name.to_owned(), Arc::clone(&self.plan), shared.runtime.clone());
+        let task = jobs.spawn(async move { Event::Changed(name, Box::new(watch::next_change(&plan, known, &runtime).await)) });
+        self.job = Some(Job { task, load: None });
+    }
+
+    /// Takes note that a task has ended. `None` if that is no longer its job. True if it was a load for an earlier plan, whose world or
+    /// tag may have changed since.
+    pub(super) fn end_job(&mut self, task: Id) -> Option<bool> {
+        let job = self.job.take_if(|job| job.task.id() == task)?;
+        Some(job.load.as_ref().is_some_and(|(plan, _)| !Arc::ptr_eq(plan, &self.plan)))
+    }
+
+    /// Serves the result of a load. Returns whether that has changed the build, and whether it has changed the policy.
+    pub(super) fn finish(&mut self, attempt: Attempt) -> Result<(bool, bool), Failure> {
+        let build = self.last.insert(attempt).result.clone()?;
+        let lowered = self.rights.as_mut().filter(|rights| rights.given != self.plan.policy);
+        let has_new_limits = lowered.map(|rights| rights.set(self.plan.policy.clone())).transpose()?.is_some();
+        let former = self.slot.serve(Arc::clone(&build));
+        let is_new = former.as_ref().is_none_or(|former| !Arc::ptr_eq(former, &build));
+        if is_new {
+            self.former.extend(former);
+            build.api.iter().for_each(|api| api.log(&self.plan));
         }
-        is_new
+        Ok((is_new, has_new_limits))
     }
 
-    pub(super) fn planned_policy(&self) -> &GuestPolicy {
-        &self.plan.policy
+    /// Ends its job. Requests that wait for a first build get 503.
+    pub(super) fn stop_loading(&mut self) {
+        self.job = None;
+        self.slot.set_loading(false);
     }
 
-    /// Whether it has a table in the configuration.
-    pub(super) fn is_configured(&self) -> bool {
-        self.plan.configured.is_some()
-    }
-
-    /// False for a file that imports neither locks nor caches. It gets them without asking, so its grant says nothing.
-    pub(super) fn may_use_store(&self) -> bool {
-        self.may_use_store
-    }
-
-    pub(super) fn tenant(&self) -> &Arc<Tenant> {
-        &self.tenant
-    }
-
-    pub(super) fn handler(&self) -> &Arc<HttpGuest> {
-        &self.handler
-    }
-
-    pub(super) fn api(&self) -> Option<&Arc<ServedApi>> {
-        self.api.as_ref()
-    }
-
-    pub(super) fn log_api(&self) {
-        self.api.iter().for_each(|api| api.log(&self.plan));
-    }
-
-    pub(super) fn tokens(&self) -> Option<&BearerTokens> {
-        self.plan.tokens.as_ref()
+    /// Drops the former builds whose requests have ended. Returns whether some are left.
+    pub(super) fn sweep(&mut self) -> bool {
+        self.former.retain(|build| Arc::strong_count(build) > 1 || !is_idle(build));
+        !self.former.is_empty()
     }
 
     /// Whether its last request has ended, and no route can give it another.
     pub(super) fn is_unused(&self) -> bool {
-        Arc::strong_count(&self.handler) == 1 && self.handler.wait_idle().now_or_never().is_some()
+        Arc::strong_count(&self.slot) == 1 && self.builds().all(|build| is_idle(&build))
     }
 
-    /// Replaces its build whenever its component has changed.
-    pub(super) async fn watch(&mut self, runtime: &Runtime) -> Infallible {
-        match self.plan.file.to_string_lossy().parse::<Reference>() {
-            Ok(reference) if reference.is_pinned() || self.plan.is_pinned => std::future::pending().await,
-            Ok(reference) => Box::pin(self.watch_registry(&reference, runtime)).await,
-            Err(_) => self.watch_file(runtime).await,
-        }
+    pub(super) fn builds(&self) -> impl Iterator<Item = Arc<Build>> {
+        self.slot.build().into_iter().chain(self.former.iter().cloned())
     }
 
-    async fn watch_registry(&mut self, reference: &Reference, runtime: &Runtime) -> Infallible {
-        let (mut pause, mut has_failed) = (WATCH_REGISTRY, false);
-        loop {
-            tokio::time::sleep(pause).await;
-            self.wait_for_directories().await;
-            let (ended, next_pause) = match self.plan.registries.resolve(reference).await {
-                // Each attempt counts as a pull, even if the download then fails.
-                Ok(manifest) if Some(manifest) != self.manifest => (self.pull(manifest, runtime).await, MAX_PAUSE.min(pause * 2)),
-                resolved => (resolved.map(drop), WATCH_REGISTRY),
-            };
-            pause = match &ended {
-                Ok(()) => WATCH_REGISTRY,
-                Err(why) => why.registry().and_then(|error| error.retry_after).unwrap_or_default().max(next_pause),
-            };
-            // An outage is reported once.
-            if !std::mem::replace(&mut has_failed, ended.is_err()) && has_failed {
-                self.report(ended);
-            }
-        }
+    pub(super) fn tenant(&self) -> Option<&Arc<Tenant>> {
+        self.rights.as_ref().map(|rights| &rights.tenant)
     }
+}
 
-    /// Serves what a tag has moved to. An error is worth another attempt, and a build that is refused is not.
-    async fn pull(&mut self, manifest: ComponentDigest, runtime: &Runtime) -> Result<(), Error> {
-        let fetched = runtime.fetch(self.plan.source.clone()).await;
-        // The tag may have moved again.
-        let manifest = fetched.as_ref().map_or(Some(manifest), FetchedComponent::manifest_digest);
-        match fetched {
-            Ok(component) if component.digest() == self.handler.digest() => {}
-            Ok(component) => self.report(self.replace(component).await),
-            Err(why) => match why.registry().map(|error| &error.why) {
-                Some(RegistryFault::NoComponent(_) | RegistryFault::TooLarge { .. }) => self.report(Err(why)),
-                _ => return Err(why),
-            },
-        }
-        self.manifest = manifest;
+impl Rights {
+    fn set(&mut self, policy: GuestPolicy) -> Result<(), Error> {
+        self.handle.set_policy(policy.clone())?;
+        self.given = policy;
         Ok(())
     }
+}
 
-    /// A new build is tried with its directories, and would be refused for good without them.
-    async fn wait_for_directories(&self) {
-        while self.plan.policy.grant.directories.iter().any(is_missing) {
-            tokio::time::sleep(WATCH).await;
-        }
+fn is_idle(build: &Build) -> bool {
+    build.handler.wait_idle().now_or_never().is_some()
+}
+
+/// The part of a planned policy that can apply now, and the first fault of the rest. `former` is the policy of a build that is served.
+/// No right stays that the plan withdraws.
+fn usable(plan: &PlannedGuest, former: Option<&GuestPolicy>) -> (GuestPolicy, Result<(), Failure>) {
+    let (mut policy, secrets) = (plan.policy.clone(), plan.policy.check_secrets().map_err(Error::from));
+    if secrets.is_err() {
+        policy = policy.with_values_of(former.unwrap_or(&GuestPolicy::default()));
     }
-
-    async fn replace(&self, component: FetchedComponent) -> Result<(), Error> {
-        match &self.api {
-            Some(api) => Box::pin(api.replace(&self.plan, &self.handler, component)).await,
-            None => self.handler.replace_async(component).await,
-        }
+    let mut fault = plan.tokens.clone().map(drop).and(secrets.map_err(Failure::from));
+    let Some(former) = former else { return (policy, fault) };
+    for missing in policy.grant.directories.extract_if(.., |it| !former.grant.directories.contains(it) && is_missing(it)) {
+        let why = format!("{} has {}, which is no directory: create it first", plan.setting("directory"), missing.host.display());
+        fault = fault.and(Err(Failure::new(status::CONFIG, why)));
     }
-
-    fn report(&self, replaced: Result<(), Error>) {
-        match replaced {
-            Ok(()) => output::note(&format!("loaded {} again", self.plan.file.display())),
-            Err(why) => output::warn(&format!("the former build goes on: {why}")),
-        }
-    }
-
-    async fn watch_file(&mut self, runtime: &Runtime) -> Infallible {
-        loop {
-            tokio::time::sleep(WATCH).await;
-            self.wait_for_directories().await;
-            let now = version(&self.plan.file);
-            // A file that is being written still grows, and is looked at again.
-            if now.is_none() || now == self.read {
-                continue;
-            }
-            tokio::time::sleep(WATCH).await;
-            if version(&self.plan.file) != now {
-                continue;
-            }
-            self.report(async { self.replace(runtime.fetch(self.plan.source.clone()).await?).await }.await);
-            self.read = now;
-        }
-    }
-}
-
-/// The API of a guest that is served as a plugin. Without a route that says so, a guest stays what it was at the start.
-async fn api(
-    plan: &PlannedGuest,
-    component: &FetchedComponent,
-    present: Option<&Guest>,
-    runtime: &Runtime,
-    options: &Options,
-) -> Result<Option<Arc<ServedApi>>, Failure> {
-    let is_plugin = plan.is_plugin.or(present.map(|it| it.api.is_some())).unwrap_or_else(|| plugin::is_plugin(component));
-    if !is_plugin && plan.world.is_some() {
-        let why = format!("{} has a world, which is only for a plugin: give its route `plugin = true`", plan.file.display());
-        return Err(Failure::new(status::CONFIG, why));
-    }
-    if is_plugin && options.http_cache.is_some() {
-        return Err(Failure::usage("--http-cache keeps no result of a plugin: leave it out, and cache inside the plugin"));
-    }
-    let api = if is_plugin { Some(ServedApi::new(plan, component, runtime.reading_trial()).await) } else { None };
-    api.transpose().map_err(|why| of_guest(plan.configured.as_ref(), why))
-}
-
-fn imports_store(component: &FetchedComponent) -> bool {
-    let is_of_store = |name: &str| ["bellwether:", "wasi:keyvalue/"].iter().any(|package| name.starts_with(package));
-    ComponentInfo::read(component.clone()).is_ok_and(|info| info.imports().any(is_of_store))
-}
-
-/// Says how to serve a plugin that was refused as a handler.
-fn with_remedy(mut error: Error, is_handler: bool, component: &FetchedComponent) -> Error {
-    if let Error::Invalid(Invalid::Component { why, .. }) = &mut error
-        && is_handler
-        && plugin::is_plugin(component)
-    {
-        why.push_str(". To offer its functions as JSON, give it a route with `plugin = true`");
-    }
-    error
-}
-
-pub(super) fn add_tenant(plan: &PlannedGuest, runtime: &Runtime) -> Result<Tenant, Error> {
-    settings::add_tenant(runtime, &plan.file, plan.configured.as_ref(), plan.policy.clone())
-}
-
-/// The policy to try a build with. A directory can be mounted later, so one that is `known` to the tenant only causes a warning.
-pub(super) fn without_missing_directories(guest: &str, policy: &GuestPolicy, known: &[Directory]) -> GuestPolicy {
-    let mut policy = policy.clone();
-    for missing in policy.grant.directories.extract_if(.., |directory| known.contains(directory) && is_missing(directory)) {
-        output::warn(&format!(
-            "the calls of the guest {guest} fail while {} is no directory that can be opened: create or mount it",
-            missing.host.display()
-        ));
-    }
-    policy
-}
-
-fn is_missing(directory: &Directory) -> bool {
-    directory.host.read_dir().is_err()
-}
-
-/// Starts a build once within the planned limits. A load would accept it untried while all instances are in use, and a replacement
-/// does not.
-async fn try_start(
-    name: &str,
-    policy: GuestPolicy,
-    api: Option<&ServedApi>,
-    component: FetchedComponent,
-    runtime: &Runtime,
-) -> Result<HttpGuest, Error> {
-    let tenant = runtime.unlisted_tenant(name, policy)?;
-    let handler = load_untried(&tenant, api, component.clone()).await?;
-    handler.replace_async(component).await?;
-    Ok(handler)
-}
-
-/// Names the guest, because several can have the same component.
-pub(super) fn of_guest(guest: Option<&ConfiguredGuest>, why: Error) -> Failure {
-    let why = Failure::from(why);
-    match guest {
-        Some(guest) => Failure::new(why.status(), format!("the guest {}: {why}", guest.name())),
-        None => why,
-    }
-}
-
-async fn load_untried(tenant: &Tenant, api: Option<&ServedApi>, component: FetchedComponent) -> Result<HttpGuest, Error> {
-    let source = ComponentSource::from(component).without_trial_start();
-    match api {
-        Some(api) => Box::pin(api.load(tenant, source)).await,
-        None => tenant.load_http(source).await,
-    }
-}
-
-async fn load_handler(
-    tenant: &Tenant,
-    plan: &PlannedGuest,
-    api: Option<&ServedApi>,
-    component: FetchedComponent,
-    options: &Options,
-) -> Result<Arc<HttpGuest>, Failure> {
-    let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
-    let run = if output::is_json() {
-        run.output_lines(json_log::print_guest_line)
-    } else {
-        let mark =
-            plan.configured.as_ref().map(|guest| format!("[{}] ", bellwether::printable::name(guest.name()))).unwrap_or_default();
-        let stderr = || Output::Capture(Capture::stderr_lines(&mark));
-        run.stdout(stderr()).stderr(stderr())
-    };
-    Ok(Arc::new(load_untried(tenant, api, component).await?.with_settings(run).with_wording(super::wording::WORDING).inline()))
-}
-
-/// A tenant keeps its prefix. The rest of the file may rely on the new one, so none of it can be applied.
-fn keep_prefix(plan: &mut PlannedGuest, present: &GuestPolicy) -> Result<(), Failure> {
-    // A prefix stays shared after the guests that shared it are gone.
-    plan.policy.shared_prefix |= present.shared_prefix;
-    let why = if plan.policy.prefix != present.prefix {
-        "the guest's locks and entries are under the former one"
-    } else if plan.policy.shared_prefix != present.shared_prefix {
-        "it is now shared, or another guest's prefix is empty or overlaps it: restart, or give that guest a prefix of its own"
-    } else {
-        return Ok(());
-    };
-    Err(needs_restart(plan, "prefix", why))
-}
-
-/// The failure of a policy that a running tenant, or one beside the running ones, cannot get.
-pub(super) fn refused_setting(plan: &PlannedGuest, why: Error) -> Failure {
-    match why {
-        Error::Invalid(Invalid::TenantSetting { setting: "prefix", why, .. }) => needs_restart(plan, "prefix", &why),
-        Error::Invalid(Invalid::TenantSetting { setting: "tenant_quotas", .. }) => {
-            needs_restart(plan, "quotas", "the usage of a guest that has started without any is not counted")
-        }
-        why => why.into(),
-    }
-}
-
-fn needs_restart(plan: &PlannedGuest, setting: &str, why: &str) -> Failure {
-    let table = plan.configured.as_ref().map_or_else(|| "guest".to_owned(), |guest| format!("guests.{}", guest.name()));
-    Failure::new(status::CONFIG, format!("`{table}.{setting}` needs a restart: {why}"))
-}
-
-fn version(file: &Path) -> Version {
-    let file = fs::metadata(file).ok()?;
-    Some((file.modified().ok()?, file.len()))
+    // A build has to start within lower limits before they apply. Otherwise "64KiB" for "64MiB" would end a working guest.
+    let (limits, of_former) = (policy.get_call_limits(), former.get_call_limits());
+    (policy.call_limits(limits.memory(limits.memory.max(of_former.memory)).table(limits.table.max(of_former.table))), fault)
 }

@@ -26,23 +26,33 @@ mod access;
 mod access_log;
 mod activity;
 mod apps;
+mod call;
+mod call_metrics;
 mod capacity;
 mod check;
+mod file_version;
 mod forwarded;
 mod guest;
 mod listener;
+mod load;
+mod next_start;
 mod pending_encryption;
 mod plan;
 mod plugin;
 mod reload_metrics;
+mod reload_report;
 mod request_metrics;
 mod request_record;
 mod request_trace;
 mod routes;
 mod server;
+mod slot;
+mod stages;
 mod store;
 mod systemd;
+mod tenants;
 mod unread_body;
+mod watch;
 mod wording;
 
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
@@ -52,13 +62,14 @@ mod wording;
 ///
 /// Each request has an instance of its own, unless you give --reuse. Its locks are released when it ends. What guests print goes to stderr as whole lines.
 ///
-/// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. Each is a tenant: its lines begin
-/// with `[NAME]`, and a request that its quotas refuse gets the status 429.
+/// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. The lines of each begin
+/// with `[NAME]`, and a request that the quotas of its tenant refuse gets the status 429. A guest whose build does not load answers 503.
 ///
 /// Guests with locks or caches need a store, even `memory:`. Only a component that is served on loopback or a Unix socket needs none.
 ///
-/// On SIGTERM and Ctrl-C, no new connections are accepted, and the requests that have begun are answered. SIGHUP applies the routes,
-/// guests, stages and quotas that the configuration has now. If it has an error, nothing changes.
+/// On SIGTERM and Ctrl-C, no new connections are accepted, and the requests that have begun are answered. SIGHUP applies the tokens,
+/// rights, routes and quotas that the configuration has now, and then loads the builds and stages that have changed. A guest whose build
+/// is refused keeps its former one. If the file has an error, nothing changes.
 ///
 /// Traces are exported if `OTEL_EXPORTER_OTLP_ENDPOINT` names a collector.
 #[derive(Debug, Default, Args)]
@@ -146,7 +157,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     stages: Stages,
 
-    /// Shows where a guest was when it is stopped or refused. That slows its calls of the host.
+    /// Shows where a guest was when it traps, is stopped or is refused. That slows its calls of the host.
     #[arg(long, overrides_with = "explain")]
     explain: bool,
 
@@ -187,7 +198,7 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     let status = format!("listening on {}", listener.url().map_err(cannot)?);
     let server = Server::start(listener, connections, routes, readiness, options);
     output::note(&status);
-    tokio::spawn(apps.runtime.report_keys());
+    tokio::spawn(apps.runtime().report_keys());
     systemd::ready(&status);
     // The other signals come from a terminal, so there is no load balancer to wait for.
     let is_rollout = tokio::select! {
@@ -195,6 +206,7 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
         signal = signals.next() => signal == Signal::TERM,
     };
     systemd::stopping();
+    apps.stop_loading();
     let delay = server.routes().shutdown_delay;
     if is_rollout && !delay.is_zero() {
         server.leave();
@@ -213,6 +225,6 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
         output::warn("some requests were not answered before the end");
     }
     // Ends the handlers that are left, so that their locks are released too.
-    signals.finish(apps.runtime.shutdown_within(Duration::ZERO)).await;
+    signals.finish(apps.runtime().shutdown_within(Duration::ZERO)).await;
     Ok(0)
 }

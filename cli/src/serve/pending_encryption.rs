@@ -3,39 +3,42 @@
 use std::collections::BTreeMap;
 
 use bellwether::Caches;
-use bellwether::config::HttpConfig;
+use bellwether::config::{HttpConfig, HttpRoute};
 use bellwether::guest::Names;
 
 use super::guest::Guest;
+use super::plan::Plan;
 use crate::failure::{Failure, status};
 
 /// No cache can have this name, so it has the settings of all caches.
 const ANY_CACHE: &str = "";
 
-/// What is served, or would be after a restart.
-#[derive(Clone, Copy)]
-pub(super) struct Served<'a> {
-    pub(super) caches: &'a Caches,
-    pub(super) guests: &'a BTreeMap<String, Guest>,
-    pub(super) http: &'a HttpConfig,
-}
-
-/// Refuses a new guest, build, grant or route whose values would not get the key that the edited file gives them.
-pub(super) fn check(unapplied: &[String], running: Served<'_>, edited: Served<'_>) -> Result<(), Failure> {
+/// Refuses a new guest, grant or route whose values would not get the key that the edited file gives them, and holds back the new
+/// builds of the other guests that write there. `caches` are those of this process, and those after a restart.
+pub(super) fn check(
+    unapplied: &[String],
+    [running, edited]: &[Caches; 2],
+    guests: &BTreeMap<String, Guest>,
+    http: &HttpConfig,
+    plan: &mut Plan,
+) -> Result<(), Failure> {
     for (setting, cache) in unapplied.iter().filter_map(|setting| Some((setting, cache_of(setting)?))) {
-        for (name, guest) in edited.guests {
-            let policy = guest.planned_policy();
-            let differs =
-                |cache: &str| !policy.route_caches(running.caches).encrypts_like(&policy.route_caches(edited.caches), cache);
-            let same_build = running.guests.get(name).filter(|it| it.handler().digest() == guest.handler().digest());
-            let new_routes = edited.http.routes.iter().filter(|it| it.guest() == name && !running.http.routes.contains(it));
-            let unchanged = same_build.filter(|_| new_routes.clone().next().is_none());
-            let gains_cache =
-                gains(unchanged.map_or(&Names::None, |it| &it.planned_policy().grant.caches), &policy.grant.caches, cache);
-            let mut http_caches = new_routes.filter_map(|route| route.cache()).filter(|it| [ANY_CACHE, it].contains(&cache));
-            if gains_cache && differs(cache) || http_caches.any(differs) {
-                let why = format!("`{setting}` needs a restart: until then, the guest {name} would store values without it");
+        for (name, guest) in &mut plan.guests {
+            let policy = &guest.policy;
+            let differs = |cache: &str| !policy.route_caches(running).encrypts_like(&policy.route_caches(edited), cache);
+            let routes = plan.http.routes.iter().filter(|it| it.guest() == name);
+            let new_routes = routes.clone().filter(|it| !http.routes.contains(it));
+            let unchanged = guests.get(name).filter(|it| it.can_follow(guest) && new_routes.clone().next().is_none());
+            let gains_cache = |former| gains(former, &policy.grant.caches, cache) && differs(cache);
+            let has_http_cache =
+                |route: &HttpRoute| route.cache().is_some_and(|it| [ANY_CACHE, it].contains(&cache) && differs(it));
+            let why = format!("`{setting}` needs a restart: until then, the guest {name} would store values without it");
+            let former = unchanged.map_or(&Names::None, |it| &it.plan.policy.grant.caches);
+            if gains_cache(former) || new_routes.into_iter().any(has_http_cache) {
                 return Err(Failure::new(status::CONFIG, why));
+            }
+            if gains_cache(&Names::None) || routes.into_iter().any(has_http_cache) {
+                guest.hold = Some(Failure::new(status::CONFIG, why));
             }
         }
     }

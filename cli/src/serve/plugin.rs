@@ -1,24 +1,24 @@
 //! A plugin that is served: which builds are accepted, and the API that each has.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use bellwether::Tenant;
 use bellwether::error::{Error, Invalid};
 use bellwether::printable::{MAX_TEXT, short_line};
 use bellwether::runtime::{AnyWorld, ComponentInfo, ComponentKind, ComponentSource, FetchedComponent, HttpGuest, ReadingTrial};
-use parking_lot::RwLock;
+use percent_encoding::percent_decode_str;
 
 use super::plan::PlannedGuest;
 use crate::api::Api;
 use crate::world::World;
 use crate::{check, output, world_source};
 
-/// The API of a guest. It changes with the build, unless the platform has given a world.
+/// The API of a build. It is that of the platform's world, if there is one.
 pub(super) struct ServedApi {
-    world: Option<Arc<World>>,
-    trial: ReadingTrial,
-    present: RwLock<Arc<Api>>,
+    pub(super) api: Api,
+    has_world: bool,
+    names: HashSet<Arc<str>>,
 }
 
 /// Whether a component of the command line is meant as a plugin. One with an unknown version of `wasi:http` gets the error of a handler.
@@ -29,54 +29,38 @@ pub(super) fn is_plugin(component: &FetchedComponent) -> bool {
 }
 
 impl ServedApi {
-    pub(super) async fn new(plan: &PlannedGuest, component: &FetchedComponent, trial: ReadingTrial) -> Result<Arc<Self>, Error> {
-        let present = RwLock::new(examine(plan, plan.world.clone(), component, trial.clone()).await?);
-        Ok(Arc::new(Self { world: plan.world.clone(), trial, present }))
-    }
-
-    pub(super) fn present(&self) -> Arc<Api> {
-        Arc::clone(&self.present.read())
-    }
-
-    /// Whether a guest that was loaded for `other` can serve this one.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
-        self.world.is_some() == other.world.is_some() && self.present() == other.present()
+    /// Refuses a build that cannot be served. It is read on a thread that serves no request.
+    pub(super) async fn new(
+        plan: &PlannedGuest,
+        world: Option<Arc<World>>,
+        component: &FetchedComponent,
+        trial: ReadingTrial,
+    ) -> Result<Self, Error> {
+        let (component, has_world) = (component.clone(), world.is_some());
+        let read = move || Ok::<_, Error>(api_of(&ComponentInfo::read(component.clone())?, &component, world.as_deref(), &trial));
+        let api = tokio::task::spawn_blocking(read).await;
+        let api = api.unwrap_or_else(|_| Ok(Err("has imports or exports that WIT cannot describe".to_owned())))?;
+        let api = api.map_err(|why| Invalid::Component { name: plan.file.display().to_string(), why })?;
+        Ok(Self { names: api.functions.iter().map(|function| function.name().into()).collect(), api, has_world })
     }
 
     pub(super) async fn load(&self, tenant: &Tenant, source: ComponentSource) -> Result<HttpGuest, Error> {
-        let functions = self.world.as_ref().map(|_| self.present().functions.clone());
+        let functions = self.has_world.then(|| self.api.functions.clone());
         Ok(tenant.load_plugin::<AnyWorld>(source).await?.http_with(functions))
     }
 
-    /// Serves another build, unless it is refused.
-    pub(super) async fn replace(&self, plan: &PlannedGuest, guest: &HttpGuest, component: FetchedComponent) -> Result<(), Error> {
-        let api = examine(plan, self.world.clone(), &component, self.trial.clone()).await?;
-        guest.replace_async(component).await?;
-        *self.present.write() = api;
-        self.log(plan);
-        Ok(())
+    /// The name of the function at a path below the route.
+    pub(super) fn function_at(&self, path: &str) -> Option<&Arc<str>> {
+        self.names.get(&*percent_decode_str(path.trim_start_matches('/')).decode_utf8_lossy())
     }
 
     /// Tells the operator what clients can call.
     pub(super) fn log(&self, plan: &PlannedGuest) {
-        let (api, file) = (self.present(), plan.file.display());
+        let (api, file) = (&self.api, plan.file.display());
         let names: Vec<_> = api.functions.iter().map(bellwether::runtime::PluginFunction::name).collect();
         output::note(&format!("{file} offers {}", short_line(&names.join(", "), MAX_TEXT)));
         api.left_out.iter().for_each(|why| output::warn(&format!("{file}: {why}")));
     }
-}
-
-/// The API of a build, if the build can be served. It is read on a thread that serves no request.
-async fn examine(
-    plan: &PlannedGuest,
-    world: Option<Arc<World>>,
-    component: &FetchedComponent,
-    trial: ReadingTrial,
-) -> Result<Arc<Api>, Error> {
-    let (info, component) = (ComponentInfo::read(component.clone())?, component.clone());
-    let api = tokio::task::spawn_blocking(move || api_of(&info, &component, world.as_deref(), &trial)).await;
-    let api = api.unwrap_or_else(|_| Err("has imports or exports that WIT cannot describe".to_owned()));
-    api.map(Arc::new).map_err(|why| Invalid::Component { name: plan.file.display().to_string(), why }.into())
 }
 
 /// An error continues a sentence about the component.

@@ -9,20 +9,23 @@ const RESTART_NEEDED: &str = "bellwether_config_restart_needed";
 /// Gives all of them a value, so that an alert sees their first change.
 pub(super) fn start() {
     describe_counter!(RELOADS, Unit::Count, "reloads of the configuration");
-    describe_gauge!(LAST_SUCCESSFUL, "0 if the last reload was refused");
+    describe_gauge!(LAST_SUCCESSFUL, "0 if the last reload was refused, or has left out a guest or a stage");
     describe_gauge!(RESTART_NEEDED, Unit::Count, "changed settings that apply only after a restart");
-    for outcome in ["applied", "failed"] {
+    for outcome in ["applied", "partial", "failed"] {
         counter!(RELOADS, "outcome" => outcome).increment(0);
     }
     gauge!(LAST_SUCCESSFUL).set(1);
-    gauge!(RESTART_NEEDED).set(0);
+    need_restart(0);
 }
 
-/// `unapplied` is the number of settings that need a restart.
-pub(super) fn applied(unapplied: usize) {
-    counter!(RELOADS, "outcome" => "applied").increment(1);
-    gauge!(LAST_SUCCESSFUL).set(1);
-    gauge!(RESTART_NEEDED).set(u32::try_from(unapplied).unwrap_or(u32::MAX));
+/// A reload that is not `whole` has left out a guest or a stage.
+pub(super) fn applied(is_whole: bool) {
+    counter!(RELOADS, "outcome" => if is_whole { "applied" } else { "partial" }).increment(1);
+    gauge!(LAST_SUCCESSFUL).set(u8::from(is_whole));
+}
+
+pub(super) fn need_restart(settings: usize) {
+    gauge!(RESTART_NEEDED).set(u32::try_from(settings).unwrap_or(u32::MAX));
 }
 
 pub(super) fn failed() {

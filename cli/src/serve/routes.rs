@@ -5,25 +5,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::Runtime;
-use bellwether::config::{HttpConfig, HttpRoute, RouteTable, TrustedProxy};
-use bellwether::http_cache::HttpCache;
-use bellwether::runtime::HttpGuest;
+use bellwether::config::{HttpRoute, RouteTable, TrustedProxy};
+use bellwether::http_cache::HttpCacheLayer;
+use bellwether::runtime::{ResponseBody, problem_response};
 use bytes::Bytes;
 use futures_util::stream;
-use http::{HeaderValue, Method, Request, Response, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Frame;
-use http_body_util::{BodyExt as _, StreamBody};
+use http_body_util::{BodyExt as _, Full, StreamBody};
 use serde_json::json;
-use tower_layer::Layer as _;
 
 use super::Options;
 use super::access::Access;
-use super::guest::Guest;
 use super::listener::Address;
+use super::plan::Plan;
 use super::plugin::ServedApi;
 use super::request_record::AnyBody;
+use super::slot::Slot;
+use super::tenants::PlannedTenants;
 use crate::failure::Failure;
-use crate::metrics::Digests;
+use crate::metrics::GuestStates;
 
 /// How long a client can stand still, if nothing else is said.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -31,6 +32,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The routes, and the other settings of the server.
 pub(super) struct Routes {
     apps: RouteTable<Arc<App>>,
+    /// Whether the client of an unknown route may expect problem details.
+    has_plugins: bool,
     pub(super) trusted_proxies: Vec<TrustedProxy>,
     pub(super) idle_timeout: Duration,
     pub(super) shutdown_delay: Duration,
@@ -43,69 +46,99 @@ pub(super) struct App {
     pub(super) path: String,
     /// The guest's name in metrics.
     pub(super) name: Arc<str>,
-    pub(super) guest: Arc<HttpGuest>,
-    /// The same behind a cache of responses.
-    pub(super) cached: Option<HttpCache<HttpGuest>>,
+    pub(super) slot: Arc<Slot>,
+    /// How long a request waits for the guest's first build.
+    pub(super) timeout: Duration,
+    /// A cache of responses.
+    pub(super) cache: Option<HttpCacheLayer>,
     access: Access,
-    /// `None` for a handler.
-    api: Option<Arc<ServedApi>>,
+    pub(super) is_plugin: bool,
 }
 
 impl App {
-    pub(super) fn is_plugin(&self) -> bool {
-        self.api.is_some()
+    /// The response to a request that may not reach the guest. Any other request is readied for the guest. The response is boxed,
+    /// because each request would copy its room.
+    pub(super) fn refusal<B>(&self, request: &mut Request<B>) -> Option<Box<Response<AnyBody>>> {
+        let refusal = self.access.refusal(request).map(|refusal| Box::new(boxed(refusal)));
+        if self.is_plugin {
+            // A plugin's functions are at the root of its route.
+            *request.uri_mut() = self.route.rest_of(request.uri().path()).parse().unwrap_or_default();
+        }
+        refusal
     }
 
-    /// The response to a request that does not reach the guest: a refusal, or a plugin's document. Any other request is readied for
-    /// the guest. The response is boxed, because each request would copy its room.
-    pub(super) fn own_answer<B>(&self, request: &mut Request<B>) -> Option<Box<Response<AnyBody>>> {
-        if let Some(refusal) = self.access.refusal(request) {
-            return Some(Box::new(refusal.map(|body| body.map_err(Into::into).boxed_unsync())));
+    /// The response while the guest has no build.
+    pub(super) fn unavailable(&self) -> Response<AnyBody> {
+        if self.is_plugin {
+            let why = "no build of this plugin has loaded, so nothing has run; the log of the server has the cause";
+            return boxed(problem_response(StatusCode::SERVICE_UNAVAILABLE, why));
         }
-        let api = self.api.as_ref()?;
-        // A plugin's functions are at the root of its route.
-        *request.uri_mut() = self.route.rest_of(request.uri().path()).parse().unwrap_or_default();
+        let mut response = plain_response(StatusCode::SERVICE_UNAVAILABLE);
+        response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+        response
+    }
+
+    /// A plugin's document, if the request is for that.
+    pub(super) fn document<B>(&self, api: &ServedApi, request: &Request<B>) -> Option<Response<AnyBody>> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().path() != "/openapi.json" {
             return None;
         }
         let security = if matches!(self.access, Access::Token(_)) { json!([{ "token": [] }]) } else { json!([]) };
-        let parts = api.present().document(&self.path, &security);
+        let parts = api.api.document(&self.path, &security);
         let length = parts.iter().map(Bytes::len).sum::<usize>();
         let mut response = Response::new(StreamBody::new(stream::iter(parts.map(|part| Ok(Frame::data(part))))).boxed_unsync());
         response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Some(Box::new(response))
+        Some(response)
     }
 }
 
 impl Routes {
+    /// `slots` has one for each guest of the plan.
     pub(super) fn new(
-        config: &HttpConfig,
-        guests: &BTreeMap<String, Guest>,
+        plan: &Plan,
+        slots: &BTreeMap<String, Arc<Slot>>,
+        tenants: &PlannedTenants,
         runtime: &Runtime,
         listen: &Address,
         options: &Options,
     ) -> Result<Self, Failure> {
-        let mut apps = RouteTable::default();
+        let (mut apps, config) = (RouteTable::default(), &plan.http);
         for route in &config.routes {
-            let Some(served) = guests.get(route.guest()) else { continue };
-            let (guest, api) = (served.handler(), served.api().cloned());
-            let access = Access::of_route(served, route, listen, options.allow_anonymous || config.allow_anonymous)?;
-            let open = |name| options.cache.open(&served.tenant().current_policy().route_caches(&runtime.caches()), config, name);
-            let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(HttpGuest::clone(guest)));
-            let (name, guest) = (route.guest().into(), Arc::clone(guest));
-            apps.insert(route, Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached, access, api }));
+            let (Some(guest), Some(slot)) = (plan.guests.get(route.guest()), slots.get(route.guest())) else { continue };
+            let open = |name| options.cache.open(&guest.policy.route_caches(&runtime.caches()), config, name);
+            let app = App {
+                route: route.clone(),
+                path: route.path(),
+                name: route.guest().into(),
+                slot: Arc::clone(slot),
+                timeout: guest.policy.get_call_limits().http_response,
+                // A tenant that could not be added may have no keys, and its guests get no build.
+                cache: route.cache().filter(|_| !tenants.faults.contains_key(&guest.tenant)).map(open).transpose()?,
+                access: Access::of_route(guest, route, listen, options.allow_anonymous || config.allow_anonymous)?,
+                is_plugin: guest.is_plugin,
+            };
+            apps.insert(route, Arc::new(app));
         }
         Ok(Self {
             apps,
+            has_plugins: plan.guests.is_empty() || plan.guests.values().any(|guest| guest.is_plugin),
             trusted_proxies: [&config.trusted_proxies[..], &options.trusted_proxy].concat(),
             idle_timeout: options.idle_timeout.or(config.idle_timeout).unwrap_or(IDLE_TIMEOUT),
             shutdown_delay: options.shutdown_delay.or(config.shutdown_delay).unwrap_or_default(),
         })
     }
 
-    pub(super) fn digests(&self) -> Digests {
-        self.apps.values().iter().map(|app| (Arc::clone(&app.name), app.guest.digest())).collect()
+    pub(super) fn for_metrics(&self) -> GuestStates {
+        self.apps.values().iter().map(|app| (Arc::clone(&app.name), app.slot.for_metrics())).collect()
+    }
+
+    /// The response to a request that has no route.
+    pub(super) fn not_found(&self) -> Response<AnyBody> {
+        if self.has_plugins {
+            return boxed(problem_response(StatusCode::NOT_FOUND, "no guest has a route for this host and path"));
+        }
+        plain_response(StatusCode::NOT_FOUND)
     }
 
     /// The guest that answers this request.
@@ -118,4 +151,15 @@ impl Routes {
 pub(super) fn host_of<B>(request: &Request<B>) -> &str {
     let header = || request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     request.uri().authority().map(http::uri::Authority::as_str).or_else(header).unwrap_or_default()
+}
+
+pub(super) fn boxed(response: Response<ResponseBody>) -> Response<AnyBody> {
+    response.map(|body| body.map_err(Into::into).boxed_unsync())
+}
+
+pub(super) fn plain_response(status: StatusCode) -> Response<AnyBody> {
+    let body = Full::from(format!("{}\n", status.canonical_reason().unwrap_or_default()));
+    let mut response = Response::new(body.map_err(|never| match never {}).boxed_unsync());
+    *response.status_mut() = status;
+    response
 }

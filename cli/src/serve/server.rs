@@ -7,22 +7,23 @@ use std::time::Duration;
 
 use bellwether::runtime::HeadLimits;
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
-use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tower_layer::Layer as _;
 use tower_service::Service as _;
 use tracing::Instrument as _;
 
 use super::access_log::AccessLog;
 use super::activity::{Activity, Watched, WatchedStream};
+use super::call::{self, Call};
 use super::forwarded::Peer;
 use super::listener::{Accepted, Listener};
 use super::request_record::{AnyBody, RecordedBody, RequestRecord};
-use super::routes::Routes;
+use super::routes::{App, Routes, boxed, plain_response};
 use super::unread_body::RequestBody;
-use super::{Options, request_metrics, request_trace};
+use super::{Options, call_metrics, request_metrics, request_trace};
 use crate::metrics::Readiness;
 
 /// The most requests at once on a connection of HTTP/2.
@@ -39,6 +40,8 @@ pub(super) struct Server {
     routes: RwLock<Arc<Routes>>,
     access_log: Option<AccessLog>,
     has_metrics: bool,
+    /// Whether the log gets the stacks of traps.
+    explains: bool,
     readiness: Readiness,
     http: auto::Builder<TokioExecutor>,
     /// Gets the argument of [`Server::drain`]. The listener and each connection have a receiver.
@@ -62,6 +65,7 @@ impl Server {
         options: &Options,
     ) -> Arc<Self> {
         request_metrics::describe();
+        call_metrics::describe();
         let mut http = auto::Builder::new(TokioExecutor::new());
         // The activity of a connection also ends a head that does not arrive, and costs no timer for each request.
         http.http1().header_read_timeout(None).max_headers(HeadLimits::FIELDS).max_buf_size(HeadLimits::ON_THE_WIRE as usize);
@@ -73,13 +77,14 @@ impl Server {
             routes: RwLock::new(Arc::new(routes)),
             access_log: options.access_log.then(AccessLog::start),
             has_metrics: options.metrics.is_served(),
+            explains: options.explain,
             readiness,
             http,
             draining,
         });
         // Weak, because the access log writes its last lines when the server is dropped.
         let shown = Arc::downgrade(&server);
-        server.readiness.show_digests(move || shown.upgrade().map(|server| server.routes().digests()).unwrap_or_default());
+        server.readiness.show_guests(move || shown.upgrade().map(|server| server.routes().for_metrics()).unwrap_or_default());
         tokio::spawn(Arc::clone(&server).accept(listener, connections, of_listener));
         server
     }
@@ -105,6 +110,36 @@ impl Server {
     pub(super) async fn drain(&self, linger: Duration) {
         self.draining.send_replace(Some(linger));
         self.draining.closed().await;
+    }
+
+    /// Gives a request to its guest.
+    async fn ask(&self, app: &App, request: Request<Watched<RequestBody>>, begins_trace: bool) -> Response<AnyBody> {
+        let build = match app.slot.build() {
+            Some(build) => Some(build),
+            None => Box::pin(app.slot.first_build(app.timeout)).await,
+        };
+        let Some(build) = build else { return app.unavailable() };
+        // Boxed, because they are large, and each hit of a cache would copy them too.
+        match (&build.api, &app.cache) {
+            (Some(api), _) => match app.document(api, &request) {
+                Some(document) => document,
+                None => {
+                    let call = Call { app, begins_trace, has_metrics: self.has_metrics, explains: self.explains };
+                    boxed(Box::pin(call.make(&build.handler, api, request)).await)
+                }
+            },
+            (None, None) => {
+                let response = Box::pin(build.handler.handle(request)).await;
+                if self.explains {
+                    call::log_stack(&response);
+                }
+                boxed(response)
+            }
+            (None, Some(cache)) => {
+                let Ok(response) = cache.layer(build.handler.clone()).call(request).await;
+                response.map(http_body_util::BodyExt::boxed_unsync)
+            }
+        }
     }
 
     async fn accept(self: Arc<Self>, listener: Listener, connections: usize, mut draining: watch::Receiver<Option<Duration>>) {
@@ -169,33 +204,24 @@ impl Connection {
         let (is_http1, fits) = (request.version() != Version::HTTP_2, HeadLimits::admit(request.headers()));
         let client = self.peer.mark(&mut request, &routes.trusted_proxies);
         let app = routes.find(&request).cloned();
+        let begins_trace = app.as_ref().is_some_and(|app| app.is_plugin) && !request.headers().contains_key("traceparent");
         let (span, trace) = request_trace::begin(&mut request, client, app.as_ref().map(|app| app.path.as_str()));
         let log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
         let mut record = (*has_metrics || log.is_some() || !span.is_disabled()).then(|| {
             let guest = app.as_ref().map(|app| Arc::clone(&app.name)).unwrap_or_default();
             Box::new(RequestRecord::new(guest, log, span.clone(), Arc::clone(&self.activity)))
         });
-        let is_plugin = app.as_ref().is_some_and(|app| app.is_plugin());
-        let own_answer = match &app {
-            _ if !fits => Some(Box::new(plain_response(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE))),
-            app => app.as_ref().and_then(|app| app.own_answer(&mut request)),
+        let is_plugin = app.as_ref().is_some_and(|app| app.is_plugin);
+        let app = match app {
+            _ if !fits => Err(Box::new(plain_response(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE))),
+            None => Err(Box::new(routes.not_found())),
+            Some(app) => app.refusal(&mut request).map_or(Ok(app), Err),
         };
         let (request, watch) = self.activity.begin(request.map(|body| RequestBody::new(body, is_plugin)));
         async move {
-            let mut response = match (&app, own_answer) {
-                (_, Some(response)) => *response,
-                (None, _) => plain_response(StatusCode::NOT_FOUND),
-                (Some(app), None) => match &app.cached {
-                    None => {
-                        // Boxed, because it is large, and each hit of a cache would copy it too.
-                        let response = Box::pin(app.guest.handle(request)).instrument(span.clone()).await;
-                        response.map(|body| body.map_err(Into::into).boxed_unsync())
-                    }
-                    Some(cached) => {
-                        let response = span.in_scope(|| cached.clone().call(request)).instrument(span.clone()).await?;
-                        response.map(http_body_util::BodyExt::boxed_unsync)
-                    }
-                },
+            let mut response = match app {
+                Ok(app) => self.server.ask(&app, request, begins_trace).instrument(span).await,
+                Err(refusal) => *refusal,
             };
             if is_http1 && !self.server.readiness.is_ready() {
                 // This fails only for a head with 32,768 headers.
@@ -207,11 +233,4 @@ impl Connection {
             Ok(response.map(|body| watch.over(RecordedBody { body, record })))
         }
     }
-}
-
-fn plain_response(status: StatusCode) -> Response<AnyBody> {
-    let body = Full::from(format!("{}\n", status.canonical_reason().unwrap_or_default()));
-    let mut response = Response::new(body.map_err(|never| match never {}).boxed_unsync());
-    *response.status_mut() = status;
-    response
 }

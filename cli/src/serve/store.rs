@@ -9,6 +9,7 @@ use bellwether::config::HttpConfig;
 
 use super::guest::Guest;
 use super::listener::Address;
+use super::plan::{Plan, PlannedGuest};
 use crate::failure::{Failure, status};
 use crate::held_locks::warn_of_refusals;
 use crate::settings::NamedStores;
@@ -18,39 +19,54 @@ const ANSWER_TIME: Duration = Duration::from_millis(200);
 
 /// Warns if guests may use locks, and the store refuses them. The server starts anyway, because caches work.
 pub(super) async fn warn_of_refused_locks(runtime: &Runtime, guests: &BTreeMap<String, Guest>) {
-    if guests.values().any(may_use_locks) {
+    let may_use_store = |guest: &Guest| guest.slot.build().is_some_and(|build| build.may_use_store);
+    if guests.values().any(|guest| may_use_store(guest) && !guest.plan.policy.grant.locks.is_empty()) {
         let _ = tokio::time::timeout(ANSWER_TIME, tokio::spawn(warn_of_refusals(runtime.lock_store()))).await;
     }
 }
 
-fn may_use_locks(guest: &Guest) -> bool {
-    guest.may_use_store() && !guest.planned_policy().grant.locks.is_empty()
-}
-
 /// Refuses guests that would use a store that is not named.
-pub(super) fn check(
+pub(super) fn check<'a>(
     named: NamedStores,
-    guests: &BTreeMap<String, Guest>,
+    guests: impl IntoIterator<Item = (&'a String, &'a PlannedGuest)>,
     http: &HttpConfig,
     listen: &Address,
 ) -> Result<(), Failure> {
-    // A file that is served only to this machine is being tried out.
-    for (name, guest) in guests.iter().filter(|(_, guest)| !named.of_caches && (guest.is_configured() || !listen.is_local())) {
-        let grant = &guest.planned_policy().grant;
-        let what = if may_use_locks(guest) && !named.of_locks {
-            "locks"
-        } else if guest.may_use_store() && !grant.caches.is_empty() {
-            "caches"
-        } else if http.routes.iter().any(|route| route.cache().is_some() && route.guest() == name) {
-            "HTTP cache"
-        } else {
-            continue;
-        };
-        let why = format!(
-            "no store is named, so each process would have its own {what} for the guest {name}: give --store, BELLWETHER_STORE, or \
-             `url` under [store]. For a single process, the store can be `memory:`"
-        );
-        return Err(Failure::new(status::CONFIG, why));
+    let refusal = |(name, guest): (&String, &PlannedGuest)| refusal(named, name, guest, guest.configured.is_some(), http, listen);
+    guests.into_iter().find_map(refusal).map_or(Ok(()), Err)
+}
+
+/// A component of the command line gets locks and caches without asking, so only its imports say whether it needs a store.
+pub(super) fn mark_component(named: NamedStores, plan: &mut Plan, listen: &Address) {
+    for (name, guest) in plan.guests.iter_mut().filter(|(_, guest)| guest.configured.is_none()) {
+        guest.missing_store = refusal(named, name, guest, true, &plan.http, listen);
     }
-    Ok(())
+}
+
+fn refusal(
+    named: NamedStores,
+    name: &str,
+    guest: &PlannedGuest,
+    uses_grant: bool,
+    http: &HttpConfig,
+    listen: &Address,
+) -> Option<Failure> {
+    let grant = &guest.policy.grant;
+    // A file that is served only to this machine is being tried out.
+    let what = if named.of_caches || guest.configured.is_none() && listen.is_local() {
+        return None;
+    } else if uses_grant && !grant.locks.is_empty() && !named.of_locks {
+        "locks"
+    } else if uses_grant && !grant.caches.is_empty() {
+        "caches"
+    } else if http.routes.iter().any(|route| route.cache().is_some() && route.guest() == name) {
+        "HTTP cache"
+    } else {
+        return None;
+    };
+    let why = format!(
+        "no store is named, so each process would have its own {what} for the guest {name}: give --store, BELLWETHER_STORE, or \
+         `url` under [store]. For a single process, the store can be `memory:`"
+    );
+    Some(Failure::new(status::CONFIG, why))
 }

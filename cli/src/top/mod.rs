@@ -58,7 +58,7 @@ pub(crate) async fn top(settings: &Settings, options: &Options) -> Result<u8, Fa
     terminal::check()?;
     let Options { metrics, interval } = options;
     let stages = Stages::default();
-    let runtime = if metrics.is_empty() { settings.lazy_locks().await? } else { settings.runtime(&stages).await? };
+    let runtime = if metrics.is_empty() { settings.lazy_locks(None).await? } else { settings.runtime(&stages).await? };
     let store = runtime.lock_store().address().to_owned();
     let scraper = Scraper::new(metrics)?;
     let mut view = View {

@@ -17,7 +17,7 @@ use crate::wit;
 use crate::world::World;
 
 /// The options that name a world.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Args)]
 pub(crate) struct WorldOptions {
     /// The world of the platform: a .wit file, the folder of a package, or a binary package. Other packages that it uses are in `deps` beside its files.
     /// Those of bellwether need not be there.
@@ -49,13 +49,26 @@ impl WorldOptions {
     /// # Errors
     /// As [`WorldOptions::read`].
     pub(crate) fn or_of(&self, guest: Option<&ConfiguredGuest>) -> Result<Option<World>, Failure> {
-        let Some((guest, (path, name))) = guest.and_then(|it| Some((it, it.world()?))).filter(|_| self.world.is_none()) else {
-            return Ok(self.read(false)?.map(|(world, _)| world));
-        };
-        Self { world: Some(path.to_owned()), world_name: name.map(str::to_owned) }.or_of(None).map_err(|why| {
-            let why = why.to_string().replace("--world-name", "`world_name`").replace("--world", "`world`");
-            Failure::new(status::CONFIG, format!("`guests.{}.world`: {why}", guest.name()))
-        })
+        let Some(place) = self.or_of_guest(guest) else { return Ok(None) };
+        let world = place.read(false).map(|read| read.map(|(world, _)| world));
+        match guest.filter(|_| self.world.is_none()) {
+            Some(guest) => world.map_err(|why| Self::refusal_for(guest, &why)),
+            None => world,
+        }
+    }
+
+    /// Where that world is, if there is one.
+    pub(crate) fn or_of_guest(&self, guest: Option<&ConfiguredGuest>) -> Option<Self> {
+        if self.world.is_some() {
+            return Some(self.clone());
+        }
+        guest?.world().map(|(path, name)| Self { world: Some(path.to_owned()), world_name: name.map(str::to_owned) })
+    }
+
+    /// The failure of a guest's world, in the words of the configuration.
+    pub(crate) fn refusal_for(guest: &ConfiguredGuest, why: &Failure) -> Failure {
+        let why = why.to_string().replace("--world-name", "`world_name`").replace("--world", "`world`");
+        Failure::new(status::CONFIG, format!("`guests.{}.world`: {why}", guest.name()))
     }
 
     /// `None` without the option. `unstable` says whether items with `@unstable` count: `bindgen!` has them, the tools for guests do not.
@@ -82,6 +95,11 @@ impl WorldOptions {
 }
 
 impl WitFiles {
+    /// Changes with the texts of the packages.
+    pub(crate) fn digest(&self) -> ComponentDigest {
+        ComponentDigest::of(json!(self.packages.iter().map(texts).collect::<Vec<_>>()).to_string().as_bytes())
+    }
+
     /// The same with another package before the others. That package then has the world.
     ///
     /// # Errors

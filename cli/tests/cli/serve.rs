@@ -116,8 +116,9 @@ fn listening(command: &mut Command) -> (Child, String, JoinHandle<Vec<String>>) 
     let mut early_notes = Vec::new();
     let address = loop {
         let line = notes.next().expect("it listens").unwrap();
-        match line.strip_prefix("bellwether: listening on http://") {
-            Some(address) => break address.to_owned(),
+        match line.split_once("listening on http://") {
+            // In a log of JSON, a quote ends it.
+            Some((_, address)) => break address.split('"').next().unwrap().to_owned(),
             None => early_notes.push(line),
         }
     };

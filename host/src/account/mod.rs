@@ -45,7 +45,9 @@ pub(crate) struct Account {
     quotas: RwLock<TenantQuotas>,
     quotas_changed: Notify,
     is_metered: bool,
+    /// Where it counts until it has `own_metrics`.
     metrics: Option<Arc<TenantMetrics>>,
+    own_metrics: std::sync::OnceLock<Box<TenantMetrics>>,
     calls: AtomicU64,
     read_bytes: AtomicU64,
     written_bytes: Counter,
@@ -150,6 +152,7 @@ impl Account {
             quotas_changed: Notify::new(),
             is_metered,
             metrics,
+            own_metrics: std::sync::OnceLock::new(),
             calls: AtomicU64::new(0),
             read_bytes: AtomicU64::new(0),
             written_bytes: Counter::default(),
@@ -358,13 +361,22 @@ impl Account {
     }
 
     pub(crate) fn count_refusal(&self, reason: &'static str) {
-        if let Some(metrics) = &self.metrics {
+        if let Some(metrics) = self.metrics() {
             metrics.refused(reason);
         }
     }
 
+    /// Counts its usage under its id from now on.
+    pub(crate) fn use_own_label(&self) {
+        self.own_metrics.get_or_init(|| Box::new(TenantMetrics::new(&self.id)));
+    }
+
+    fn metrics(&self) -> Option<&TenantMetrics> {
+        self.own_metrics.get().map(Box::as_ref).or(self.metrics.as_deref())
+    }
+
     fn report(&self, metric: fn(&TenantMetrics) -> &Metric, by: u64) {
-        if let Some(metrics) = &self.metrics {
+        if let Some(metrics) = self.metrics() {
             metric(metrics).count(by);
         }
     }

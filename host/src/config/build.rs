@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::identity;
 use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::caches::{keyring, near_limits, settings_of_all, settings_of_one, with_encryption};
 use super::explain::most_similar;
@@ -12,15 +13,15 @@ use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
 use super::store::ConfiguredStore;
 use super::units::{OrNone, Size, Time};
-use super::{BearerTokens, Config, FixedSettings, RouteTable, file, isolation};
+use super::{BearerTokens, Config, ConfiguredStage, FixedSettings, RouteTable, file, isolation, tenants};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
-use crate::names::{Holder, Prefix};
+use crate::names::{Holder, Prefix, check_name};
 use crate::oci::Registries;
 use crate::runtime::{
-    CallLimits, CodeCache, CompileLimits, ComponentDigest, ComponentSource, GuestPolicy, INTERPRETER_POOL, Runtime, StageLimits,
-    StageOptions, StageSettings, TenantQuotas,
+    CallLimits, CodeCache, CompileLimits, ComponentDigest, GuestPolicy, INTERPRETER_POOL, Runtime, StageLimits, StageOptions,
+    StageSettings, TenantQuotas,
 };
 
 /// Why a well-formed configuration cannot be used.
@@ -81,25 +82,27 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
             .map_err(|why| why.within(format!("caches.{name}")))?;
         runtime = runtime.cache_settings(name, settings);
     }
-    for stage in file.stages {
-        let mut options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared);
-        options.stated.deadline = stage.deadline.is_some();
-        options.stated.memory = stage.memory.is_some();
-        options.stated.output = stage.output.is_some();
-        let mut options = options.settings(stage_settings(stage.settings, resolve));
-        if let Some(format) = stage.format {
-            options = options.format(format);
+    let mut own_stages = Vec::new();
+    for mut stage in file.stages {
+        match (stage.tenant.is_some(), stage.shared, stage.by_default) {
+            (true, true, _) => return Err(Refused::Field("stage.shared", "has no effect with `tenant`: keep one of them")),
+            (false, _, true) => {
+                return Err(Refused::Field("stage.by_default", "is for the stage of a `tenant`: name this one under `[cache]`"));
+            }
+            _ => {}
         }
-        let path = locate(&stage.file, &mut registries, resolve).map_err(|why| why.within("stage"))?;
-        let source = ComponentSource::from(path).pin(pin("stage.sha256", stage.sha256.as_deref())?);
-        runtime = runtime.stage_with(stage.name, source, options);
+        match (stage.tenant.take(), configured_stage(stage, &mut registries, resolve)?) {
+            (Some(tenant), stage) => own_stages.push((tenant, stage)),
+            (None, stage) => runtime = runtime.stage_with(&stage.name, stage.source(), stage.options.clone()),
+        }
     }
-    let guests = file.guests.into_iter().map(|(name, guest)| {
-        let configured = configured_guest(&name, &guest, &guest_policy, &mut registries, resolve)
+    let guests = file.guests.iter().map(|(name, guest)| {
+        let configured = configured_guest(name, guest, &guest_policy, &mut registries, resolve)
             .map_err(|why| why.within(format!("guests.{name}")))?;
-        Ok((name, configured))
+        Ok((name.clone(), configured))
     });
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
+    tenants::share_settings(&mut guests, &file.guests)?;
     let http = http_config(file.http, &guests, resolve)?;
     isolation::check_prefixes(&guests, &http.routes)?;
     isolation::check_tokens(&guests)?;
@@ -107,6 +110,7 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         isolation::check_encryption(&guests, &http.routes)?;
     }
     isolation::mark_shared_prefixes(&mut guests);
+    tenants::complete(&mut guests, own_stages)?;
     Ok(Config { runtime: runtime.registries(registries), store: configured, lock_store, guest_policy, guests, http, fixed })
 }
 
@@ -194,6 +198,24 @@ fn quorum(lock: &file::Lock) -> Quorum {
     }
 }
 
+fn configured_stage(
+    stage: file::Stage,
+    registries: &mut Registries,
+    resolve: &dyn Fn(&Path) -> PathBuf,
+) -> Result<ConfiguredStage, Refused> {
+    let mut options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared).by_default(stage.by_default);
+    options.stated.deadline = stage.deadline.is_some();
+    options.stated.memory = stage.memory.is_some();
+    options.stated.output = stage.output.is_some();
+    options.format = stage.format;
+    Ok(ConfiguredStage {
+        name: stage.name,
+        file: locate(&stage.file, registries, resolve).map_err(|why| why.within("stage"))?,
+        digest: pin("stage.sha256", stage.sha256.as_deref())?,
+        options: options.settings(stage_settings(stage.settings, resolve)),
+    })
+}
+
 fn stage_limits(stage: &file::Stage) -> Result<StageLimits, Refused> {
     let mut limits = StageLimits::default();
     set_time(&mut limits.deadline, stage.deadline);
@@ -226,6 +248,7 @@ fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Re
     let named = [
         ("guest.component", guest.component.is_some()),
         ("guest.sha256", guest.sha256.is_some()),
+        ("guest.tenant", guest.tenant.is_some()),
         ("guest.prefix", guest.prefix.is_some()),
         ("guest.shared_prefix", guest.shared_prefix.is_some()),
         ("guest.token", guest.token.is_some()),
@@ -251,8 +274,12 @@ fn configured_guest(
     if guest.world.is_none() && guest.world_name.is_some() {
         return Err(Refused::Field("world_name", "has no effect without `world`: name the WIT that has this world"));
     }
+    guest.tenant.iter().try_for_each(|tenant| check_name("tenant id", tenant))?;
     Ok(ConfiguredGuest {
         name: name.to_owned(),
+        tenant: guest.tenant.as_deref().unwrap_or(name).to_owned(),
+        shared_tenant: None,
+        stages: Arc::default(),
         digest: pin("sha256", guest.sha256.as_deref())?,
         component: locate(component, registries, resolve)?,
         policy: policy_of(&format!("guests.{name}"), guest, defaults, resolve)?,
@@ -303,7 +330,7 @@ fn policy_of(
     Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas, &defaults.tenant_quotas)?))
 }
 
-fn tenant_quotas(given: &file::Quotas, default: &TenantQuotas) -> Result<TenantQuotas, Error> {
+pub(super) fn tenant_quotas(given: &file::Quotas, default: &TenantQuotas) -> Result<TenantQuotas, Error> {
     let quotas = TenantQuotas {
         write_bytes: limit(given.write_bytes, |budget| budget.0, default.write_bytes),
         requests: limit(given.requests, |budget| budget.0, default.requests),

@@ -43,7 +43,7 @@ pub(super) struct File {
     /// What guests without a table in `[guests]` may do and use. Its limits and quotas are also the defaults of those tables.
     #[serde(default)]
     pub(super) guest: Guest,
-    /// Guests with settings of their own, by name, for `bellwether run NAME` and for routes. Each is a tenant.
+    /// Guests with settings of their own, by name, for `bellwether run NAME` and for routes. Each is a tenant, unless it names one.
     #[serde(default)]
     pub(super) guests: BTreeMap<String, Guest>,
     /// The settings of `bellwether serve`.
@@ -320,6 +320,11 @@ pub(super) struct Stage {
     pub(super) file: PathBuf,
     /// The digest of the component, as `sha256sum` prints it. Another component is refused.
     pub(super) sha256: Option<String>,
+    /// The only tenant that has this stage. Its quotas then apply to the stage. By default all guests have it.
+    pub(super) tenant: Option<String>,
+    /// Whether the caches of that tenant use this stage if they choose none.
+    #[serde(default)]
+    pub(super) by_default: bool,
     /// How long one call can take.
     pub(super) deadline: Option<Time>,
     /// How long a call can wait for a free instance.
@@ -386,6 +391,9 @@ pub(super) struct Guest {
     pub(super) component: Option<PathBuf>,
     /// The digest of the component, as `sha256sum` prints it. Another component is refused.
     pub(super) sha256: Option<String>,
+    /// Its tenant; by default its own name. The guests of one tenant share `prefix`, `shared_prefix`, `encryption` and `quotas`, which
+    /// the guest with the tenant's name gives to the others.
+    pub(super) tenant: Option<String>,
     /// The start of the names of its locks and caches, after the `prefix` of the store. If several guests have locks or caches, each
     /// needs a prefix that is not the start of another's.
     pub(super) prefix: Option<String>,
@@ -393,7 +401,7 @@ pub(super) struct Guest {
     /// entries.
     pub(super) shared_prefix: Option<bool>,
     /// The bearer token that clients of `bellwether serve` need for this guest: `{ file = "…" }` or `{ env = "…" }`. The secret can have
-    /// several tokens, each on a line. No two guests can have the same token. By default clients need none.
+    /// several tokens, each on a line. A line that begins with `#` is a comment. No two tenants can have the same token. By default clients need none.
     pub(super) token: Option<GuestValue>,
     /// The WIT of the world that a served plugin has to fit. That world then decides the API. By default the plugin's own does.
     pub(super) world: Option<PathBuf>,

@@ -27,6 +27,8 @@ impl FixedSettings {
             fixed.add("http.listen".to_owned(), listen);
         }
         let stages = file.get("stage").and_then(Value::as_array).into_iter().flatten();
+        // A tenant can lose a stage while it runs.
+        let stages = stages.filter(|stage| stage.get("tenant").is_none());
         let is_shared = |stage: &Value| stage.get("shared").and_then(Value::as_bool).unwrap_or(false);
         fixed.stages = stages.filter_map(|stage| Some((stage.get("name")?.as_str()?.to_owned(), is_shared(stage)))).collect();
         fixed

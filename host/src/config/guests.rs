@@ -1,8 +1,9 @@
 //! The guests of a configuration.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::BearerTokens;
+use super::{BearerTokens, ConfiguredStage};
 use crate::error::{Error, Invalid};
 use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Tenant};
 
@@ -10,6 +11,10 @@ use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Ten
 #[derive(Debug, Clone)]
 pub struct ConfiguredGuest {
     pub(super) name: String,
+    pub(super) tenant: String,
+    /// The policy of its tenant, if that has further guests.
+    pub(super) shared_tenant: Option<Arc<GuestPolicy>>,
+    pub(super) stages: Arc<[ConfiguredStage]>,
     pub(super) component: PathBuf,
     pub(super) digest: Option<ComponentDigest>,
     pub(super) policy: GuestPolicy,
@@ -25,6 +30,18 @@ impl ConfiguredGuest {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The id of its tenant: the setting `tenant`, or else its own name.
+    #[must_use]
+    pub fn tenant_id(&self) -> &str {
+        &self.tenant
+    }
+
+    /// The stages that only its tenant has.
+    #[must_use]
+    pub fn stages(&self) -> &[ConfiguredStage] {
+        &self.stages
     }
 
     /// The file of its component, or its reference.
@@ -65,7 +82,8 @@ impl ConfiguredGuest {
         ComponentSource::from(&self.component).pin(self.digest)
     }
 
-    /// Adds the tenant with its name and its policy. Load [`ConfiguredGuest::source`] with it.
+    /// Adds its tenant with its policy. [Load](ConfiguredStage::load) its [stages](ConfiguredGuest::stages) with it, and then
+    /// [`ConfiguredGuest::source`]. Of several guests with one tenant, the first adds it, and each gets a handle with its own policy.
     ///
     /// The prefix is that of the configuration. It is [shared](GuestPolicy::shared_prefix) if its table says so. It also counts as
     /// shared if it is empty, or overlaps `cache:` or that of a guest without locks and caches.
@@ -73,6 +91,8 @@ impl ConfiguredGuest {
     /// # Errors
     /// As [`Runtime::tenant`], which refuses a second call: [`Runtime::find_tenant`] returns the tenant again.
     pub fn tenant(&self, runtime: &Runtime) -> Result<Tenant, Error> {
-        runtime.tenant(&self.name, self.policy.clone())
+        let Some(shared) = &self.shared_tenant else { return runtime.tenant(&self.tenant, self.policy.clone()) };
+        let tenant = runtime.find_tenant(&self.tenant).or_else(|_| runtime.tenant(&self.tenant, GuestPolicy::clone(shared)))?;
+        tenant.with_own_policy(self.policy.clone())
     }
 }

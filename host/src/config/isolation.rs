@@ -1,6 +1,6 @@
-//! The rules that keep the guests of a configuration apart. Each rule needs more than one table.
+//! The rules that keep the tenants of a configuration apart. Each rule needs more than one table.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::build::Refused;
 use super::{ConfiguredGuest, HttpRoute};
@@ -15,7 +15,8 @@ type Guests = BTreeMap<String, ConfiguredGuest>;
 pub(super) fn check_prefixes(guests: &Guests, routes: &[HttpRoute]) -> Result<(), Refused> {
     let has_data = |guest: &&ConfiguredGuest| !guest.policy.grant.locks.is_empty() || !guest.policy.grant.caches.is_empty();
     let mut owners: Vec<_> = guests.values().filter(has_data).collect();
-    owners.sort_by_key(|guest| &guest.policy.prefix);
+    owners.sort_by_key(|guest| (&guest.policy.prefix, &guest.tenant));
+    owners.dedup_by_key(|guest| &guest.tenant);
     let mut rest = owners.iter().peekable();
     while let Some(first) = rest.next() {
         // In this order, a prefix is directly followed by all that begin with it.
@@ -25,14 +26,16 @@ pub(super) fn check_prefixes(guests: &Guests, routes: &[HttpRoute]) -> Result<()
                 let how = if first.policy.prefix.is_empty() { "is missing".to_owned() } else { format!("overlaps {prefix:?}") };
                 let why = format!(
                     "{how}, so this guest and the guest {name:?} could use each other's locks and entries: give each a `prefix` that \
-                     is not the start of the other's, or set `shared_prefix = true` for both. {STAYS}"
+                     is not the start of the other's, or set `shared_prefix = true` for both. Guests of one customer can name the same \
+                     `tenant`. {STAYS}"
                 );
                 return Err(refuse(first, "prefix", why));
             }
         }
     }
     for guest in owners.iter().filter(|guest| !guest.policy.shared_prefix && overlaps_the_platform(&guest.policy)) {
-        if let Some(route) = routes.iter().find(|route| route.cache().is_some() && route.guest() != guest.name) {
+        let is_of_another = |route: &HttpRoute| guests.get(route.guest()).is_some_and(|other| other.tenant != guest.tenant);
+        if let Some(route) = routes.iter().find(|route| route.cache().is_some() && is_of_another(route)) {
             let how = if guest.policy.prefix.is_empty() { "is missing".to_owned() } else { format!("overlaps {CACHES:?}") };
             let why = format!(
                 "{how}, so this guest could use the HTTP cache of the guest {:?}: give it a `prefix` of its own, or set \
@@ -50,14 +53,15 @@ const STAYS: &str = "Stored locks and entries do not move to a new prefix";
 /// A runtime accepts an empty or overlapping prefix only if it is marked as shared. Those that [`check_prefixes`] has passed without
 /// that mark expose no other guest's data.
 pub(super) fn mark_shared_prefixes(guests: &mut Guests) {
-    let mut policies: Vec<_> = guests.values_mut().map(|guest| &mut guest.policy).collect();
-    policies.sort_by(|one, other| one.prefix.cmp(&other.prefix));
-    let mut policies = policies.into_iter().peekable();
-    while let Some(first) = policies.next() {
-        first.shared_prefix |= overlaps_the_platform(first);
-        while let Some(longer) = policies.next_if(|next| next.prefix.starts_with(&first.prefix)) {
-            (first.shared_prefix, longer.shared_prefix) = (true, true);
+    let prefixes: BTreeSet<_> = guests.values().map(|guest| (guest.policy.prefix.clone(), guest.tenant.clone())).collect();
+    let (mut prefixes, mut overlapping) = (prefixes.iter().peekable(), HashSet::new());
+    while let Some((first, tenant)) = prefixes.next() {
+        while let Some((_, other)) = prefixes.next_if(|(next, _)| next.starts_with(first)) {
+            overlapping.extend([tenant, other]);
         }
+    }
+    for guest in guests.values_mut() {
+        guest.policy.shared_prefix |= overlaps_the_platform(&guest.policy) || overlapping.contains(&guest.tenant);
     }
 }
 
@@ -66,13 +70,14 @@ fn overlaps_the_platform(policy: &GuestPolicy) -> bool {
     CACHES.starts_with(&policy.prefix) || policy.prefix.starts_with(CACHES)
 }
 
-/// Refuses a token that opens two guests. A secret that cannot be read opens none.
+/// Refuses a token that opens two tenants. A secret that cannot be read opens none.
 pub(super) fn check_tokens(guests: &Guests) -> Result<(), Refused> {
     let mut owners = HashMap::new();
     for guest in guests.values() {
         for digest in guest.tokens.iter().flatten().flat_map(|tokens| &tokens.0) {
-            if let Some(other) = owners.insert(digest, &guest.name).filter(|other| **other != guest.name) {
-                return Err(refuse(guest, "token", format!("also opens the guest {other:?}: give each guest tokens of its own")));
+            if let Some(other) = owners.insert(digest, guest).filter(|other| other.tenant != guest.tenant) {
+                let why = format!("also opens the guest {:?}: give each tenant tokens of its own", other.name);
+                return Err(refuse(guest, "token", why));
             }
         }
     }

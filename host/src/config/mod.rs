@@ -26,6 +26,7 @@ mod route_table;
 mod schema;
 mod secret;
 mod store;
+mod tenants;
 mod token;
 mod units;
 
@@ -36,6 +37,7 @@ pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 pub use owners::ConfiguredOwners;
 #[doc(hidden)]
 pub use route_table::RouteTable;
+pub use tenants::ConfiguredStage;
 pub use token::BearerTokens;
 
 /// The configuration version that this program supports.

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::file::GuestValue;
 use crate::error::{Error, Invalid};
 
-/// The tokens of which a client needs one. A secret can have several, each on a line, so that clients can move to a new one.
+/// The tokens of which a client needs one. A secret can have several, each on a line, so that clients can move to a new one. A line that begins with `#` is a comment.
 ///
 /// Only their digests are kept and compared, so the time of a comparison says nothing about a token.
 #[derive(Clone, PartialEq, Eq)]
@@ -26,10 +26,10 @@ impl BearerTokens {
     /// An error continues a sentence about the setting, and has no part of the secret.
     pub(super) fn of(secret: &GuestValue, resolve: &dyn Fn(&Path) -> std::path::PathBuf) -> Result<Self, String> {
         let text = secret.read(resolve)?;
-        let tokens: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        let tokens: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
         if tokens.is_empty() || !tokens.iter().all(|token| token.bytes().all(|byte| byte.is_ascii_graphic())) {
             return Err(
-                "is empty, or has spaces or other characters than ASCII: write each token on a line of its own".to_owned()
+                "is empty, or has spaces or other characters than ASCII: write each token on a line of its own. A line that begins with `#` is a comment".to_owned()
             );
         }
         Ok(Self(tokens.into_iter().map(|token| Sha256::digest(token).into()).collect()))

@@ -329,8 +329,8 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` ids get a label of their own, and all
-    /// later ones share `other`. With 0, the default, there are no such metrics.
+    /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` tenants get a label of their own, and
+    /// later ones share `other` until one of these is removed. With 0, the default, there are no such metrics.
     pub fn tenants_in_metrics(mut self, max: usize) -> Self {
         self.tenants_in_metrics = max;
         self

@@ -69,7 +69,7 @@ pub use error::{GuestError, PlatformError};
 pub use guest::Guest;
 #[cfg(feature = "http")]
 #[doc(hidden)]
-pub use http::{HeadLimits, problem_response};
+pub use http::{HeadLimits, PluginErr, problem_response};
 #[cfg(feature = "http")]
 pub use http::{HttpGuest, OutgoingBody, OutgoingError, OutgoingHttp, ResponseBody};
 pub use instance::limits::GuestMeter;

@@ -9,7 +9,7 @@ use super::run::GuestRun;
 use crate::account::TenantQuotas;
 use crate::cache::encryption::Keyring;
 use crate::error::Invalid;
-use crate::guest::{CallLimits, Grant};
+use crate::guest::{CallLimits, Grant, Names};
 
 /// What the guests of a [tenant](super::Runtime::tenant) may do, and how much they may use.
 ///
@@ -160,8 +160,36 @@ impl GuestPolicy {
     }
 
     /// A guest must not start without one of its secrets.
-    pub(super) fn check_secrets(&self) -> Result<(), Invalid> {
+    ///
+    /// # Errors
+    /// For the first secret that its configuration names, and that could not be read.
+    #[doc(hidden)]
+    pub fn check_secrets(&self) -> Result<(), Invalid> {
         self.missing_secret.clone().map_or(Ok(()), |(what, why)| Err(Invalid::Config { what, why }))
+    }
+
+    /// The same policy with the environment and the values for `wasi:config` of another one.
+    #[doc(hidden)]
+    pub fn with_values_of(self, other: &Self) -> Self {
+        Self { env: other.env.clone(), config: Arc::clone(&other.config), missing_secret: None, ..self }
+    }
+
+    /// The policy of a tenant whose guests have these, each for itself. They have the same prefix, keys and quotas.
+    #[doc(hidden)]
+    pub fn of_tenant<'a>(guests: impl IntoIterator<Item = &'a Self>) -> Self {
+        let (mut policy, mut caches) = (Self::default(), Vec::new());
+        for guest in guests {
+            policy = policy.prefix(&guest.prefix).shared_prefix(guest.shared_prefix).tenant_quotas(guest.tenant_quotas.clone());
+            policy.keyring.clone_from(&guest.keyring);
+            caches.extend(guest.grant.caches.patterns());
+        }
+        // Inventories and the warnings about keys ask which caches a tenant has.
+        policy.grant(Grant { caches: Names::of_patterns(caches), ..Grant::none() })
+    }
+
+    /// The same policy without keys, for a tool that reads no value.
+    pub(crate) fn without_keys(self) -> Self {
+        Self { keyring: None, ..self }
     }
 
     /// The policy of one run, which can add to the environment.

@@ -6,8 +6,11 @@ use std::sync::mpsc::{Receiver, channel};
 use super::*;
 use crate::support::{PROGRAM, has};
 
+mod calls;
 mod decisions;
+mod faults;
 mod plugins;
+mod tenants;
 
 /// A server in a folder with `app.wasm` and its configuration.
 struct Reloading {
@@ -90,7 +93,14 @@ impl Reloading {
 
     fn reload(&self, config: &str) -> String {
         let notes = self.try_reload(config);
-        assert!(notes.contains("reloaded the configuration"), "{notes}");
+        assert!(notes.contains("reloaded the configuration") && !notes.contains("not reloaded"), "{notes}");
+        notes
+    }
+
+    /// The same for a reload that applies all but this guest or stage.
+    fn reload_without(&self, what: &str, config: &str) -> String {
+        let notes = self.try_reload(config);
+        assert!(notes.contains("reloaded the configuration") && notes.ends_with(&format!("; not reloaded: {what}\n")), "{notes}");
         notes
     }
 
@@ -197,7 +207,7 @@ fn reload_has_room_for_new_builds_and_guests_while_all_turns_are_taken() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
-fn reload_is_refused_if_there_is_no_room_to_try_it() {
+fn reload_lowers_no_memory_if_there_is_no_room_to_try_it() {
     let (config, port) = (tempfile::NamedTempFile::new().unwrap(), free_port());
     fs::write(&config, "version = 1").unwrap();
     // This is room for one instance.
@@ -208,7 +218,7 @@ fn reload_is_refused_if_there_is_no_room_to_try_it() {
     until("the instance is in use", || metric(port, "bellwether_guests_running") == 1);
     fs::write(&config, "version = 1\nguest.memory = \"64KiB\"").unwrap();
     signal(&serving.child, Signal::HUP);
-    let reloads = || ["applied", "failed"].map(|it| metric(port, &format!("bellwether_config_reloads_total{{outcome={it:?}}}")));
+    let reloads = || ["applied", "partial"].map(|it| metric(port, &format!("bellwether_config_reloads_total{{outcome={it:?}}}")));
     until("the reload has ended", || reloads() != [0, 0]);
     assert_eq!(reloads(), [0, 1]);
     drop(nap);
@@ -216,28 +226,19 @@ fn reload_is_refused_if_there_is_no_room_to_try_it() {
 }
 
 #[test]
-fn reload_that_fails_changes_nothing() {
+fn reload_of_a_wrong_file_changes_nothing() {
     let first = guest("a", "reuse = 100\nprefix = \"a:\"");
     let server = Reloading::start(&first, &[]);
-    server.write("text.wasm", "no component");
-    server.write("stage.wasm", fs::read(component("example-msgpack")).unwrap());
     // All of this is valid, and is prepared before the fault is found.
     let valid = guest("a", "reuse = 100\nprefix = \"a:\"\nconfig.word = \"new\"") + &guest("b", "prefix = \"b:\"");
-    let of = |file: &str| guest("z", "prefix = \"z:\"").replace("app.wasm", file);
     let faults = [
         ("[guests".to_owned(), "line"),
-        (of("missing.wasm"), "missing.wasm"),
-        (of("text.wasm"), "text.wasm"),
-        (of("stage.wasm"), "stage.wasm"),
-        (guest("z", "prefix = \"z:\"\nmemory = \"64KiB\""), "the guest z: invalid: the component \"app.wasm\" does not start"),
-        (guest("z", "prefix = \"z:\"\ndirectory = [{ host = \"missing\", guest = \"/\" }]"), "no directory"),
         (guest("z", "prefix = \"a:z:\""), "`guests.a.prefix` overlaps"),
         (guest("z", "prefix = ''"), "`guests.z.prefix` is missing"),
         (guest("z", "prefix = ''").replace("[\"*\"]", "[]"), "give that guest a prefix of its own"),
-        ("[[stage]]\nname = \"text\"\nfile = \"text.wasm\"".to_owned(), "text"),
     ];
     let faults = faults.map(|(fault, told)| (valid.clone() + &fault, told));
-    let others = [(String::new(), "nothing to serve"), (first.replace("a:", "other:"), "`guests.a.prefix` needs a restart")];
+    let others = [(first.replace("a:", "other:"), "`guests.a.prefix` needs a restart")];
     for (failed, (config, told)) in (1..).zip(faults.into_iter().chain(others)) {
         let notes = server.try_reload_keeping("a", &config);
         assert!(notes.contains("nothing has changed") && notes.contains(told), "{told}: {notes}");
@@ -289,8 +290,7 @@ fn reload_replaces_and_adds_stages_together_with_the_guests() {
     assert!(server.reload(&config(&one)).ends_with("reloaded the configuration\n"));
     let of_another_kind = server.try_reload(&config(&stage("pack", &lz4, "")));
     assert!(of_another_kind.contains("exports no serializer"), "{of_another_kind}");
-    let with_bad_guest = server.try_reload(&config(&(two.clone() + &guest("z", "memory = \"64KiB\""))));
-    assert!(with_bad_guest.contains("nothing has changed"), "{with_bad_guest}");
+    server.reload_without("the stages", &config(&(two.clone() + &stage("missing", "missing.wasm".as_ref(), ""))));
     assert_eq!(server.get("a", "/count/x"), "2");
 
     assert_eq!(server.get("a", "/compress/squeeze"), "unknown");
@@ -348,13 +348,13 @@ mod long_runs {
         let server = Reloading::start(&guest("a", ""), &[]);
         server.write("silent.wasm", wat::parse_str(SILENT).unwrap());
         let silent = |name: &str, settings: &str| guest(name, settings).replace("app.wasm", "silent.wasm");
-        // Each reload changes a guest, adds one and removes one, or fails after it has prepared that.
+        // Each reload changes a guest, adds one and removes one, and some add one that does not start.
         let reload = |round: u32| {
             let changed = silent("a", &format!("quotas.calls = {}", round + 1))
                 .replace("guest = \"a\"", "guest = \"a\"\ncache = \"pages\"");
             let config = changed + &silent(&format!("g{round}"), "");
             if round % 10 == 9 {
-                assert!(server.try_reload(&(config + &silent("z", "memory = \"1KiB\""))).contains("nothing has changed"));
+                server.reload_without("the guest z", &(config + &silent("z", "memory = \"1KiB\"")));
             } else {
                 server.reload(&config);
             }

@@ -106,6 +106,12 @@ impl Target {
     pub(super) fn route(&self) -> Route {
         Route::of_name(self.function.name())
     }
+
+    /// Whether its result has the type `result`.
+    #[cfg(feature = "http")]
+    pub(super) fn returns_result(&self) -> bool {
+        matches!(self.signature.result, Some(types::ValueType::Result(_)))
+    }
 }
 
 /// The work of a call. The inner error is no fault of the guest.
@@ -126,7 +132,21 @@ impl Plugin<AnyWorld> {
     /// # Errors
     /// See [`DynamicCallError`].
     pub async fn call_json(&self, function: &str, arguments: impl Into<Vec<u8>>) -> Result<String, DynamicCallError> {
-        let (target, text) = (self.target(function, None)?, arguments.into());
+        self.call_json_with(None, function, arguments.into()).await
+    }
+
+    /// The same with the functions and parameter names of a platform's world. This is public for the command line only.
+    ///
+    /// # Errors
+    /// See [`DynamicCallError`].
+    #[doc(hidden)]
+    pub async fn call_json_with(
+        &self,
+        world: Option<&[Arc<PluginFunction>]>,
+        function: &str,
+        text: Vec<u8>,
+    ) -> Result<String, DynamicCallError> {
+        let target = self.target(function, world)?;
         let mut call = self.loaded.admit(Origin::Call, target.route()).await.map_err(GuestError::from)?;
         let mut arguments = CountedJson { text, ..CountedJson::for_arguments(&self.loaded) };
         arguments.allowance.take(arguments.text.len());

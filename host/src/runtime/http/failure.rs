@@ -126,5 +126,6 @@ impl Failure {
 #[doc(hidden)]
 #[must_use]
 pub fn problem_response(status: StatusCode, detail: &str) -> Response<ResponseBody> {
-    Failure::new(status, detail).into_problem()
+    let retry_after = (status == StatusCode::SERVICE_UNAVAILABLE).then_some(Duration::from_secs(1));
+    Failure { retry_after, ..Failure::new(status, detail) }.into_problem()
 }

@@ -83,6 +83,7 @@ use instance::{Exchange, Instance};
 pub(super) use outgoing::{Connections, HttpClient, Outgoing, PlatformLayer, TraceHeaders};
 pub use outgoing::{OutgoingBody, OutgoingError, OutgoingHttp};
 use plugin::PluginApi;
+pub use plugin::PluginErr;
 
 /// How long a handler that responded with an error gets to end.
 const ENDING: Duration = Duration::from_secs(2);

@@ -50,6 +50,11 @@ impl Plugin<AnyWorld> {
     }
 }
 
+/// Marks a response whose result is the plugin's own `err`. This is public for the command line only.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct PluginErr;
+
 /// A plugin, and the functions that it offers.
 #[derive(Clone)]
 pub(super) struct PluginApi {
@@ -78,6 +83,11 @@ impl PluginApi {
         if !essence.is_some_and(|essence| essence.trim().eq_ignore_ascii_case(JSON)) {
             return Err(Failure::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("a call needs `Content-Type: {JSON}`")));
         }
+        let is_encoded = |value: &HeaderValue| !value.is_empty() && !value.as_bytes().eq_ignore_ascii_case(b"identity");
+        if request.headers().get_all(header::CONTENT_ENCODING).iter().any(is_encoded) {
+            let why = "a call cannot be compressed: send plain JSON, without `Content-Encoding`";
+            return Err(Failure::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+        }
         Ok(target)
     }
 
@@ -88,11 +98,12 @@ impl PluginApi {
         Exchange { request, head, attendance, .. }: Exchange,
         mut call: Call,
     ) -> Result<BoxFuture<'static, Result<(), GuestError>>, GuestError> {
-        let loaded = self.plugin.loaded.clone();
+        let (loaded, can_fail) = (self.plugin.loaded.clone(), target.returns_result());
         let json = arguments(request.into_body(), CountedJson::for_arguments(&loaded), attendance);
         let work = self.plugin.json_work(&mut call, target, json).await?;
         Ok(Box::pin(async move {
-            let response = loaded.run(call, work).await?.map(response).map_err(|why| wasmtime::Error::new(failure(why)));
+            let response = loaded.run(call, work).await?.map(|json| response(json, can_fail));
+            let response = response.map_err(|why| wasmtime::Error::new(failure(why)));
             // The client may have gone.
             let _ = head.send(response);
             Ok(())
@@ -117,9 +128,13 @@ async fn arguments(
 }
 
 /// The JSON counts for the tenant until the client has taken it.
-fn response(json: CountedJson) -> Response<WasiBody> {
+fn response(json: CountedJson, can_fail: bool) -> Response<WasiBody> {
+    let is_err = can_fail && json.as_ref().starts_with(br#"{"err""#);
     let mut response = Response::new(WasiBody::new(Full::new(Bytes::from_owner(json)).map_err(|never| match never {})));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON));
+    if is_err {
+        response.extensions_mut().insert(PluginErr);
+    }
     response
 }
 

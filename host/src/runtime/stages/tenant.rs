@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::{LoadedStage, Stage, StageOptions, position, register};
+use super::{LoadedStage, Stage, StageOptions, load_settings, position, register};
 use crate::account::{Account, Holding};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid};
@@ -64,6 +64,21 @@ impl Tenant {
             *own = Own::new(own.platform.clone(), all)?;
             Ok(())
         })
+    }
+
+    /// Adds a stage, or replaces the one with this name. Returns false if that has this build and these options already.
+    pub(crate) async fn set_stage(&self, name: &str, source: ComponentSource, options: StageOptions) -> Result<bool, Error> {
+        let (of_stage, given) = (name.to_owned(), options.settings.clone());
+        let options = options.settings(self.state.loading.work(move || load_settings(of_stage, &given)).await?.into());
+        let fetched = self.fetch(source).await?;
+        let is_same = |stage: &LoadedStage| stage.component.digest() == Some(fetched.digest) && stage.options == options;
+        let present = lock(&self.state.stages.own).stages.iter().find(|stage| stage.component.name() == name).map(is_same);
+        match present {
+            Some(true) => return Ok(false),
+            Some(false) => self.replace_stage(name, fetched, options).await?,
+            None => self.add_stage(name, fetched, options).await?,
+        }
+        Ok(true)
     }
 
     /// Removes one of its own stages, and frees its code and instances once the operations that use it have ended. Caches that were

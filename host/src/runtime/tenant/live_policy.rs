@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use super::intersection::intersection;
 use crate::error::Denied;
 use crate::guest::{CallLimits, Grant, PolicySource};
 use crate::runtime::GuestPolicy;
@@ -20,14 +19,18 @@ pub(crate) struct LivePolicy {
     changes: AtomicU64,
     changed: Notify,
     /// What these guests were given, which they never exceed. `None` for the tenant's own policy.
-    given: Option<Mutex<GuestPolicy>>,
+    given: Option<(Mutex<GuestPolicy>, Combination)>,
 }
 
+/// Makes the policy of some guests from what they were given, and from the tenant's policy.
+pub(super) type Combination = fn(&GuestPolicy, &GuestPolicy) -> GuestPolicy;
+
 impl LivePolicy {
-    fn new(policy: GuestPolicy, given: Option<GuestPolicy>) -> Arc<Self> {
+    fn new(policy: GuestPolicy, given: Option<(GuestPolicy, Combination)>) -> Arc<Self> {
         // An instance takes the limits that it was made with for those of change 0. That holds only for the tenant's own policy.
         let changes = AtomicU64::new(given.is_some().into());
-        Arc::new(Self { current: RwLock::new(Arc::new(policy)), changes, changed: Notify::new(), given: given.map(Mutex::new) })
+        let given = given.map(|(given, combine)| (Mutex::new(given), combine));
+        Arc::new(Self { current: RwLock::new(Arc::new(policy)), changes, changed: Notify::new(), given })
     }
 
     pub(crate) fn current(&self) -> Arc<GuestPolicy> {
@@ -93,22 +96,22 @@ impl Policies {
 
 impl PoliciesGuard<'_> {
     /// Adds a policy for some guests.
-    pub(super) fn add(&self, policy: GuestPolicy) -> Arc<LivePolicy> {
-        let live = LivePolicy::new(intersection(&policy, &self.of_tenant.current()), Some(policy));
+    pub(super) fn add(&self, policy: GuestPolicy, combine: Combination) -> Arc<LivePolicy> {
+        let live = LivePolicy::new(combine(&policy, &self.of_tenant.current()), Some((policy, combine)));
         self.of_guests.insert(Arc::downgrade(&live));
         live
     }
 
     /// Replaces one of the policies. If it is the tenant's own, the others follow.
     pub(super) fn replace(&self, live: &LivePolicy, policy: GuestPolicy) {
-        if let Some(given) = &live.given {
-            live.publish(intersection(&policy, &self.of_tenant.current()));
+        if let Some((given, combine)) = &live.given {
+            live.publish(combine(&policy, &self.of_tenant.current()));
             *lock(given) = policy;
             return;
         }
         for other in self.of_guests.members() {
-            if let Some(given) = &other.given {
-                other.publish(intersection(&lock(given), &policy));
+            if let Some((given, combine)) = &other.given {
+                other.publish(combine(&lock(given), &policy));
             }
         }
         live.publish(policy);

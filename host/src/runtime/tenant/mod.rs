@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use self::live_policy::Policies;
+use self::live_policy::{Combination, Policies};
 use self::registry::PrefixClaim;
 use super::instance::pool::Changes;
 use super::stages::TenantStages;
@@ -22,6 +22,7 @@ use crate::names::{COMPANION, Prefix, check_name, prefix_of_tenant};
 
 pub(super) mod held;
 mod intersection;
+mod labels;
 mod live_policy;
 mod registry;
 
@@ -111,7 +112,7 @@ impl Runtime {
         }
         let registry = &self.inner.tenants;
         let claim = registry.claim_for_new(id, &policy)?;
-        let account = Account::new(id, policy.tenant_quotas.clone(), true, registry.metrics_of(id));
+        let account = Account::new(id, policy.tenant_quotas.clone(), true, registry.labels.of_others());
         let tenant = Tenant::new(&self.inner, account, policy, prefix, true);
         registry.list(&tenant.state, claim)?;
         tracing::debug!(tenant = id, "added a tenant");
@@ -210,8 +211,21 @@ impl Tenant {
     /// # Errors
     /// [`Invalid::TenantSetting`] if the policy has another prefix or other quotas than the tenant.
     pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
+        self.with_combined_policy(policy, intersection::intersection)
+    }
+
+    /// The same for a guest of a configuration, whose table alone gives its rights and limits. This is public for the command line only.
+    ///
+    /// # Errors
+    /// As [`Tenant::with_policy`].
+    #[doc(hidden)]
+    pub fn with_own_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
+        self.with_combined_policy(policy, |given, of_tenant| given.clone().tenant_quotas(of_tenant.tenant_quotas.clone()))
+    }
+
+    fn with_combined_policy(&self, policy: GuestPolicy, combine: Combination) -> Result<Self, Error> {
         let policies = self.state.policies.lock();
-        let live_policy = policies.add(self.policy_of_some_guests(policy)?);
+        let live_policy = policies.add(self.policy_of_some_guests(policy)?, combine);
         Ok(Self { live_policy, ..self.clone() })
     }
 

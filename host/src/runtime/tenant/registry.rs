@@ -1,20 +1,17 @@
 //! The tenants of a runtime, and what each has for itself: an id, a prefix and a label in metrics.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
+use super::labels::Labels;
 use super::{TenantState, invalid_prefix};
-use crate::account::metrics::TenantMetrics;
 use crate::error::{Error, Invalid, TenantClosed};
 use crate::names::{CACHES, KeyPrefixes};
 use crate::runtime::GuestPolicy;
 use crate::util::lock;
 use crate::util::weak_set::WeakSet;
-
-/// The label of the tenants that have none of their own.
-const OTHER: &str = "other";
 
 #[derive(Default)]
 pub(crate) struct Registry {
@@ -23,9 +20,7 @@ pub(crate) struct Registry {
     /// Also those that are not listed.
     all: WeakSet<TenantState>,
     is_shut_down: AtomicBool,
-    /// Labels are never given back, because recorders never forget one.
-    labels: Mutex<HashMap<String, Arc<TenantMetrics>>>,
-    max_labels: usize,
+    pub(super) labels: Labels,
 }
 
 struct Listed {
@@ -43,7 +38,7 @@ pub(super) struct PrefixClaim {
 impl Registry {
     pub(crate) fn new(max_labels: usize, foreign_keys: KeyPrefixes) -> Self {
         let prefixes = Arc::new(Mutex::new(Prefixes { foreign_keys, ..Prefixes::default() }));
-        Self { prefixes, max_labels, ..Self::default() }
+        Self { prefixes, labels: Labels::new(max_labels), ..Self::default() }
     }
 
     /// Claims the prefix of a tenant that is being added.
@@ -78,6 +73,7 @@ impl Registry {
             return Err(duplicate(id));
         }
         listed.insert(Arc::clone(id), Listed { state: Arc::clone(state), claim });
+        self.labels.add(&state.account);
         Ok(())
     }
 
@@ -86,6 +82,7 @@ impl Registry {
         let (mut listed, id) = (lock(&self.listed), state.account.id());
         if listed.get(id).is_some_and(|listed| Arc::ptr_eq(&listed.state, state)) {
             listed.remove(id);
+            self.labels.remove(&state.account);
         }
     }
 
@@ -119,14 +116,6 @@ impl Registry {
 
     pub(crate) fn check_running(&self, tenant: &str) -> Result<(), TenantClosed> {
         if self.is_shut_down.load(SeqCst) { Err(TenantClosed::ShutDown { tenant: tenant.to_owned() }) } else { Ok(()) }
-    }
-
-    pub(super) fn metrics_of(&self, id: &str) -> Option<Arc<TenantMetrics>> {
-        (self.max_labels > 0).then(|| {
-            let mut labels = lock(&self.labels);
-            let label = if labels.len() < self.max_labels || labels.contains_key(id) { id } else { OTHER };
-            Arc::clone(labels.entry(label.to_owned()).or_insert_with(|| Arc::new(TenantMetrics::new(label))))
-        })
     }
 }
 

@@ -33,6 +33,11 @@ enum Source {
 pub(crate) struct LoadedSettings(pub(super) Vec<(String, Bytes)>);
 
 impl StageSettings {
+    /// The files that settings come from.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &std::path::Path> {
+        self.0.values().filter_map(|source| if let Source::File(path) = source { Some(path.as_path()) } else { None })
+    }
+
     /// The most settings of one stage.
     pub const MAX_COUNT: usize = 64;
 

@@ -76,19 +76,25 @@ async fn tenant_is_named_in_spans_and_logs() {
 
 #[tokio::test]
 async fn tenant_labels_of_metrics_are_optional_and_bounded() {
-    let labelled = [r#"{tenant="a-Plugin"} 2"#, r#"{tenant="b-Plugin"} 1"#, r#"{tenant="other"} 2"#];
+    let labelled = [r#"{tenant="a-Plugin"} 1"#, r#"{tenant="b-Plugin"} 2"#, r#"{tenant="c-Plugin"} 1"#, r#"{tenant="other"} 3"#];
     for (builder, expected) in [(Runtime::builder(), &[][..]), (Runtime::builder().tenants_in_metrics(2), &labelled[..])] {
         let (runtime, recorder) = (build(builder).await, PrometheusBuilder::new().build_recorder());
         let _default = metrics::set_default_local_recorder(&recorder);
-        for name in ["a", "b", "c", "d", "a"] {
+        let mut all = Vec::new();
+        for name in ["a", "b", "c", "d"] {
             let (tenant, guest) = Kind::Plugin.add(&runtime, name, granted()).await;
             guest.answers("hold job; fill 10", "ok").await;
-            tenant.remove().await;
+            all.push((tenant, guest));
+        }
+        // Its place goes to the tenant that has waited longest.
+        all.remove(0).0.remove().await;
+        for (_, guest) in &all {
+            guest.answers("hold job; fill 10", "ok").await;
         }
         let text = recorder.handle().render();
         let mut calls: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("bellwether_tenant_calls_total")).collect();
         calls.sort_unstable();
         assert_eq!(calls, expected);
-        assert!(!text.contains("c-Plugin"), "{text}");
+        assert!(!text.contains("d-Plugin"), "{text}");
     }
 }

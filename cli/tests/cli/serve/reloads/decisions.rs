@@ -8,11 +8,11 @@ use serde_json::Value;
 use super::*;
 
 impl Reloading {
-    fn run_beside(&self, args: &[&str]) -> crate::support::Ended {
+    pub(super) fn run_beside(&self, args: &[&str]) -> crate::support::Ended {
         self.run_on("memory:", args)
     }
 
-    fn run_on(&self, store: &str, args: &[&str]) -> crate::support::Ended {
+    pub(super) fn run_on(&self, store: &str, args: &[&str]) -> crate::support::Ended {
         let mut command = bellwether(args);
         finish(
             command
@@ -36,8 +36,7 @@ fn check_start_and_reload_refuse_the_same_files() {
     for (config, told) in [
         (valid.replace("app.wasm", "half.wasm"), "half.wasm"),
         (valid.replace("app.wasm", "empty.wasm"), "empty.wasm"),
-        (guest("a", "memory = '64KiB'"), "does not start"),
-        (String::new(), "nothing to serve"),
+        (valid.clone() + "memory = '64KiB'", "does not start"),
         (guest("a", "") + &guest("b", "prefix = 'a:'"), "`shared_prefix = true`"),
         (guest("a", "token = 'secret'") + &guest("b", "token = 'secret'"), "also opens"),
         (format!("guest.encryption.key_file = 'keys'\n{}", guest("a", "")), "`guests.a.encryption` is missing"),
@@ -48,7 +47,8 @@ fn check_start_and_reload_refuse_the_same_files() {
         (format!("code.max_size = '1KiB'\n{valid}"), "app.wasm"),
     ] {
         let notes = server.try_reload(&config);
-        assert!(notes.contains("nothing has changed") && notes.contains(told), "{config}: {notes}");
+        assert!(notes.contains("not reloaded") && notes.contains(told), "{config}: {notes}");
+        assert_eq!(server.get("a", "/hello"), "hello from a", "{config}");
         let complaint = server.run_beside(&["config", "check", "--serve"]).failed(78);
         assert!(
             complaint.contains(told) && complaint.contains("bellwether.toml") && !complaint.contains("secret"),
@@ -110,8 +110,8 @@ fn missing_directory_fails_only_its_guest_and_replaces_no_working_one() {
     assert!(checked.status == 0 && checked.stderr.contains("the guest files fail"), "{checked:?}");
     server.write("app.wasm", build(b"howdy"));
     assert!(server.reload(&(config + "reuse = 2")).contains("volume is no directory"));
-    let notes = server.try_reload(&(guest("a", directory) + &guest("files", directory)));
-    assert!(notes.contains("nothing has changed"), "{notes}");
+    let notes = server.reload_without("the guest a", &(guest("a", directory) + &guest("files", directory)));
+    assert!(notes.contains("`guests.a.directory` has volume, which is no directory"), "{notes}");
     assert!(server.get("a", "/hello").starts_with("howdy") && server.get("files", "/hello").starts_with('5'));
     fs::create_dir(server.folder.path().join("volume")).unwrap();
     assert!(server.get("files", "/hello").starts_with("howdy"));
@@ -127,7 +127,7 @@ fn reload_pulls_guests_and_stages_from_a_new_registry() {
     run(&["push", component("example-lz4").to_str().unwrap(), &stage]).ok();
     let moved = format!("{}[[stage]]\nname = 's'\nfile = '{stage}'\n", listed.replace("app.wasm", &app));
     let notes = server.try_reload(&format!("{moved}[registries.'{}']\nplain_http = false", registry.host()));
-    assert!(notes.contains("nothing has changed") && notes.contains("TLS"), "{notes}");
+    assert!(notes.ends_with("not reloaded: the guest a, the stages\n") && notes.contains("TLS"), "{notes}");
     assert!(!server.reload(&moved).contains("restart") && server.get("a", "/hello").starts_with("howdy"));
 }
 
@@ -187,7 +187,7 @@ fn service_manager_can_have_an_abstract_socket() {
     assert_eq!(&message, b"READY=1\n");
 }
 
-fn sha256(file: &std::path::Path) -> String {
+pub(super) fn sha256(file: &std::path::Path) -> String {
     let (program, args): (_, &[&str]) = if cfg!(target_os = "macos") { ("shasum", &["-a", "256"]) } else { ("sha256sum", &[]) };
     String::from_utf8(Command::new(program).args(args).arg(file).output().unwrap().stdout[..64].to_vec()).unwrap()
 }
@@ -257,7 +257,9 @@ fn edit(config: &mut toml::Table, setting: &str) {
         ("quotas", "requests") => "'7/s'",
         ("quotas", "write_bytes") => "'7MiB/1h'",
         ("directory", "guest") => "'/b'",
-        ("code", "cache") => "true",
+        ("code", "cache") | ("stage", "by_default") => "true",
+        ("stage", "tenant") => "'a'",
+        (_, "tenant") => "'c'",
         ("guest" | "guests", "encryption") => "{ key_env = 'B' }",
         _ => VALUES.iter().find(|(_, fields)| fields.split(' ').any(|it| it == field)).expect(setting).0,
     };
@@ -266,6 +268,7 @@ fn edit(config: &mut toml::Table, setting: &str) {
         ("registries", "user") => "password_env = 'B'",
         ("registries", "password_env" | "password_file") => "user = 'b'",
         (_, "world_name") => "world = 'b'",
+        ("stage", "tenant" | "by_default") => "name = 'b'\ntenant = 'a'",
         ("rate", _) => "count = 1\nperiod = '1s'",
         (_, "key_prefixes" | "optional_compression") => "envelope = 'none'\nidentity = 'none'",
         (_, "stale_if_error" | "refresh_ahead") => "herd = { timeout = '1m', extend_timeout = '1s' }",
@@ -318,12 +321,15 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
         let restart = notes.lines().find_map(|line| line.strip_prefix("bellwether: these settings need a restart: "));
         let is_noticed = match (setting.as_str(), applied) {
             ("guests.a.prefix" | "guests.a.shared_prefix", _) => notes.contains("`guests.a.prefix` needs a restart"),
-            // A handler is no plugin, and the file of the world is missing.
+            // A handler is no plugin, and has no world.
             ("http.route.plugin", _) => notes.contains("is no plugin"),
-            ("guests.a.world" | "guests.a.world_name", _) => notes.contains("`guests.a.world`"),
+            ("guests.a.world" | "guests.a.world_name", _) => notes.contains("has a world, which is only for a plugin"),
+            ("guest.tenant", _) => notes.contains("is for a guest with a name"),
             ("guest.encryption" | "guests.a.encryption", _) => notes.contains(".encryption` needs a restart"),
             ("guests.a.sha256" | "stage.sha256", _) => notes.contains("has the sha256"),
-            ("stage.settings", _) => notes.contains("nothing has changed") && notes.contains("settings"),
+            ("stage.settings", _) => notes.contains("not reloaded: the stages") && notes.contains("settings"),
+            ("stage.tenant" | "stage.by_default", _) => notes.contains("changed: the stage b of a"),
+            ("guests.a.tenant", _) => notes.contains("overlaps \"a:\" of the tenant \"a\""),
             ("stage.shared", _) => restart == Some("stage.a.shared"),
             ("http.listen", _) | (_, None) => restart.is_some_and(|names| names.contains(setting)),
             (_, Some(applied)) => notes.lines().last().unwrap().contains(applied),

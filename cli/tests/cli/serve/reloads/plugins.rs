@@ -8,20 +8,21 @@ use serde_json::{Value, json};
 
 use super::*;
 
-const JSON: &str = "Host: localhost\r\nContent-Type: application/json\r\n";
+pub(super) const JSON: &str = "Host: localhost\r\nContent-Type: application/json\r\n";
 
 /// The world of a platform, which calls the parameter of `zeros` otherwise and has no other function.
-const WORLD: &str = "package my:platform@2.0.0; world sizes { /// Makes bytes.\n export zeros: func(length: u32) -> list<u8>; }";
+pub(super) const WORLD: &str =
+    "package my:platform@2.0.0; world sizes { /// Makes bytes.\n export zeros: func(length: u32) -> list<u8>; }";
 
-struct Answer {
-    status: u16,
-    head: String,
-    json: Value,
+pub(super) struct Answer {
+    pub(super) status: u16,
+    pub(super) head: String,
+    pub(super) json: Value,
 }
 
 impl Answer {
     /// The last word of the type of its problem details.
-    fn problem(&self) -> (u16, &str) {
+    pub(super) fn problem(&self) -> (u16, &str) {
         assert!(
             self.head.contains("content-type: application/problem+json") && self.json["status"] == self.status,
             "{}",
@@ -48,29 +49,29 @@ fn answer(stream: impl Read) -> Answer {
 }
 
 impl Serving {
-    fn of_plugin(args: &[&str]) -> Self {
+    pub(super) fn of_plugin(args: &[&str]) -> Self {
         Self::of(&mut bellwether(
             &[&["serve", component("test-json").to_str().unwrap(), "--listen", "127.0.0.1:0"], args].concat(),
         ))
     }
 
-    fn ask(&self, request: &str, lines: &str, body: &str) -> Answer {
+    pub(super) fn ask(&self, request: &str, lines: &str, body: &str) -> Answer {
         answer(begin(TcpStream::connect(&self.address).unwrap(), request, lines, body))
     }
 
-    fn call(&self, path: &str, arguments: impl std::fmt::Display) -> Answer {
+    pub(super) fn call(&self, path: &str, arguments: impl std::fmt::Display) -> Answer {
         self.ask(&format!("POST {path}"), JSON, &arguments.to_string())
     }
 }
 
 /// The guest `name` of `NAME.wasm` as a plugin at `/NAME`.
-fn plugin(name: &str, settings: &str) -> String {
+pub(super) fn plugin(name: &str, settings: &str) -> String {
     let route = format!("[[http.route]]\npath = '/{name}'\nguest = {name:?}\nplugin = true\n");
     format!("{route}[guests.{name}]\ncomponent = '{name}.wasm'\nprefix = '{name}:'\ncaches = ['*']\n{settings}\n")
 }
 
 /// A server that has `a.wasm` and `b.wasm`, and the handler `app` to begin with.
-fn with_plugin_files(args: &[&str]) -> Reloading {
+pub(super) fn with_plugin_files(args: &[&str]) -> Reloading {
     let server = Reloading::start(&guest("app", "prefix = 'app:'"), args);
     for name in ["a.wasm", "b.wasm"] {
         server.write(name, fs::read(component("test-json")).unwrap());
@@ -194,7 +195,12 @@ fn plugin_token_opens_one_tenant_and_is_rotated_by_a_reload() {
     assert_eq!(["old", "other", "", "ol"].map(|token| status("POST /a/count", token)), [200, 401, 401, 401]);
     assert_eq!(["old", "other"].map(|token| status("GET /b/openapi.json", token)), [401, 200]);
     assert_eq!(status("POST /a/../b/count", "old"), 404);
-    assert!(server.serving.call("/a/count", "{}").head.contains("www-authenticate: Bearer"));
+    assert!(server.serving.call("/a/count", "{}").head.contains("www-authenticate: Bearer realm=\"bellwether\"\r\n"));
+    let wrong = server.serving.ask("POST /a/count", &format!("{JSON}Authorization: Bearer other\r\n"), "{}");
+    assert!(wrong.head.contains("www-authenticate: Bearer realm=\"bellwether\", error=\"invalid_token\"\r\n"));
+    server.write("a.token", "#theatre\n  # since May\nold\n");
+    server.reload(&config);
+    assert_eq!(["old", "#theatre"].map(|token| status("POST /a/count", token)), [200, 401]);
     for (tokens, expected) in [("old\nnew\n", [200, 200]), ("new\n", [401, 200])] {
         server.write("a.token", tokens);
         assert!(server.reload(&config).contains("changed: the guest a"));
@@ -210,6 +216,7 @@ fn plugin_without_a_token_is_closed_to_web_pages_and_other_machines() {
     for (request, lines, status) in [
         ("POST /count", "Host: localhost\r\nContent-Type: text/plain\r\n", 415),
         ("POST /count", "Host: localhost\r\n", 415),
+        ("POST /count", "Host: localhost\r\nContent-Type: application/json\r\nContent-Encoding: gzip\r\n", 415),
         ("OPTIONS /count", "Host: localhost\r\nOrigin: http://page.example\r\n", 403),
         ("POST /count", "Host: page.example:8080\r\nContent-Type: application/json\r\n", 403),
         ("GET /openapi.json", "Host: localhost.page.example\r\n", 403),
