@@ -22,6 +22,7 @@ mod encryption;
 mod handlers;
 mod http2;
 mod http_cache;
+mod large_bytes;
 mod limits;
 mod migrations;
 mod outgoing;

@@ -1,7 +1,8 @@
 //! The arguments of a plugin as a client sends them.
 
-use self::reader::{Arguments, Parameters};
+use self::reader::{Argument, Parameters};
 use self::types::ValueType as T;
+use self::values::{Large, as_value};
 use self::writer::Json;
 
 // In the library they need the feature `component`, with which the compiler of wasmtime would be instrumented too.
@@ -9,12 +10,14 @@ use self::writer::Json;
 mod reader;
 #[path = "../../../host/src/runtime/dynamic/types.rs"]
 mod types;
+#[path = "../../../host/src/runtime/dynamic/tests/values.rs"]
+mod values;
 #[path = "../../../host/src/runtime/dynamic/writer.rs"]
 mod writer;
 
 /// Reads the optional argument `it`, and asserts that the reader stops when it is refused memory.
-fn read(json: &[u8], ty: &T, mut left: usize) -> Option<wasmtime::component::Val> {
-    let parameters = Parameters { names: &["it"].into_iter().collect(), types: std::slice::from_ref(ty), wants_bytes: false };
+fn read(json: &[u8], ty: &T, mut left: usize) -> Option<Argument> {
+    let parameters = Parameters { names: &["it"].into_iter().collect(), types: std::slice::from_ref(ty) };
     let mut is_refused = false;
     let arguments = reader::read(json, parameters, &mut |bytes| {
         is_refused |= bytes > left;
@@ -22,8 +25,8 @@ fn read(json: &[u8], ty: &T, mut left: usize) -> Option<wasmtime::component::Val
         !is_refused
     });
     match arguments {
-        Ok(Arguments::Values(mut values)) if !is_refused => values.pop(),
-        Ok(_) => panic!("it has read beyond its memory, or other values"),
+        Ok(values) if !is_refused => values.into_vec().pop(),
+        Ok(_) => panic!("it has read beyond its memory"),
         Err(misfit) => {
             assert!(misfit.path.len() + misfit.why.len() < 2000, "an error quotes too much");
             None
@@ -43,10 +46,12 @@ pub(super) fn round_trip(json: &[u8]) {
     let ty = option(T::List(Box::new(case)));
     read(json, &ty, 500);
     let Some(value) = read(json, &ty, usize::MAX) else { return };
-    for form in [Some(&ty), None] {
-        let written = format!(r#"{{"it": {}}}"#, serde_json::to_string(&Json(Some(&value), form)).expect("it can be written"));
+    for form in [Large::AsStrings, Large::AsNumbers] {
+        let written = format!(
+            r#"{{"it": {}}}"#,
+            serde_json::to_string(&Json(Some(&as_value(&ty, &value, form)))).expect("it can be written")
+        );
         let again = read(written.as_bytes(), &ty, usize::MAX).expect("what is written can be read");
-        // The order of flags is that of the text, so it stays too.
         assert_eq!(again, value, "{written}");
     }
 }

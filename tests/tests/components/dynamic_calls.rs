@@ -57,16 +57,15 @@ async fn dynamic_results_that_are_not_read_count_for_their_tenant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dynamic_result_counts_for_its_tenant_until_it_is_json() {
+async fn dynamic_result_counts_for_its_tenant_beside_the_memory_of_its_guest() {
     let runtime = Runtime::builder().build().await.unwrap();
     let (tenant, plugin) = load(&runtime).await;
     let (service, mut unread) = (plugin.http(), Vec::new());
-    // The values of each take half of the quota, and its JSON a sixtieth.
-    for _ in 0..50 {
-        unread.push(service.handle(request("zeros", r#"{"count": 200000}"#.to_owned())).await);
+    // The guest's memory takes a quarter of the quota or a little more, and each JSON another quarter.
+    for _ in 0..5 {
+        unread.push(service.handle(request("zeros", r#"{"count": 3300000}"#.to_owned())).await);
     }
-    let served = unread.iter().filter(|response| response.status() == StatusCode::OK).count();
-    assert!((25..=33).contains(&served), "{served}");
+    assert_eq!(unread.iter().map(|response| response.status().as_u16()).collect::<Vec<_>>(), [200, 200, 500, 500, 500]);
     drop(unread);
     assert_eq!(tenant.usage().memory, 0);
 }

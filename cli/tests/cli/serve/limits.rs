@@ -89,8 +89,7 @@ const OF_REQUESTS: &[Trial] = &[
     ("the [arguments](sidecar.md#sizes) of a plugin", 200_000, 8_000_000, "413", |at, n| {
         at.with_lists("length", &format!("[{}0]", "0,".repeat(n)), 0)
     }),
-    // Wasmtime's own count would let both of the long lists pass.
-    ("the result of a plugin", 10_000, 190_000, "500", |at, n| {
+    ("the result of a plugin", 190_000, 1_600_000, "500", |at, n| {
         let ends = ["rows", "grants"].map(|list| at.with_lists(list, "", n));
         assert_eq!(ends[0], ends[1]);
         ends[0].clone()
@@ -226,7 +225,7 @@ fn numbered(option: &str, count: usize) -> Options {
 }
 
 /// The most memory that a running process has had, in bytes. Only Linux tells it.
-fn peak(child: &Child) -> u64 {
+pub(super) fn peak(child: &Child) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
     status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) << 10
 }
@@ -307,7 +306,7 @@ impl Place {
         let head = "Host: localhost\r\nContent-Type: application/json\r\nConnection: close";
         write!(stream, "POST /{function} HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{arguments}", arguments.len()).unwrap();
         let end = status_of(stream);
-        // The values and their JSON, the guest, and the allocator's spare room.
+        // The JSON, the guest, and the allocator's spare room.
         assert!(peak(&serving.child) - before < 80 << 20, "{function} took {} MiB", (peak(&serving.child) - before) >> 20);
         end
     }

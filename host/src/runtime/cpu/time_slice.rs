@@ -41,11 +41,6 @@ pub(crate) fn note_yield() {
     PRESENT.set(TimeSlice { has_yielded: true, ..PRESENT.get() });
 }
 
-/// Whether the guest on this thread has yielded in this poll.
-pub(crate) fn has_yielded() -> bool {
-    PRESENT.get().has_yielded
-}
-
 pub(crate) fn note_locks(holds_locks: bool) {
     PRESENT.set(TimeSlice { holds_locks: Some(holds_locks), ..PRESENT.get() });
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use wasmtime::component::Val;
 
 use super::DynamicCallError;
+use super::reader::VALUE_BYTES;
 use crate::account::{Account, MemoryShare};
 use crate::error::SpentQuota;
 use crate::lock::overload::call::TimedCall as _;
@@ -28,24 +29,40 @@ pub struct ValueLimit {
     pub max: u64,
     /// Its setting: `call_bytes`, or `quotas.memory` if that is lower.
     pub setting: &'static str,
+    pub(super) form: Form,
+}
+
+/// What a limit applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Arguments,
+    ResultAsJson,
+    /// The dynamic values of wasmtime.
+    ResultAsValues,
 }
 
 impl ValueLimit {
-    pub(super) fn of_call(loaded: &Loaded) -> Self {
-        Self { max: loaded.tenant.call_limits().call_bytes, setting: "call_bytes" }
+    pub(super) fn of_call(loaded: &Loaded, form: Form) -> Self {
+        Self { max: loaded.tenant.call_limits().call_bytes, setting: "call_bytes", form }
     }
 
-    pub(super) fn of_tenant(loaded: &Loaded) -> Self {
-        let of_call = Self::of_call(loaded);
+    fn of_tenant(loaded: &Loaded, form: Form) -> Self {
+        let of_call = Self::of_call(loaded, form);
         let quota = loaded.account().quotas().memory.filter(|max| *max < of_call.max);
-        quota.map_or(of_call, |max| Self { max, setting: "quotas.memory" })
+        quota.map_or(of_call, |max| Self { max, setting: "quotas.memory", form })
     }
 }
 
 impl std::fmt::Display for ValueLimit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self { max, setting }, item) = (self, size_of::<Val>());
-        write!(f, "more than {max} bytes of memory (`{setting}`), in which each item of a list takes at least {item} bytes")
+        write!(f, "more than {} bytes of memory (`{}`)", self.max, self.setting)?;
+        match self.form {
+            Form::Arguments => {
+                write!(f, ", in which each value takes at least {VALUE_BYTES} bytes, except those of a `list<u8>`")
+            }
+            Form::ResultAsJson => f.write_str(" as JSON"),
+            Form::ResultAsValues => write!(f, ", in which each item of a list takes at least {} bytes", size_of::<Val>()),
+        }
     }
 }
 
@@ -54,7 +71,6 @@ pub(crate) struct Allowance {
     account: Arc<Account>,
     guest: Arc<str>,
     limit: ValueLimit,
-    is_before_call: bool,
     used: u64,
     counted: u64,
     /// At this size, the clock is read again. 0 once the call is late.
@@ -64,9 +80,8 @@ pub(crate) struct Allowance {
 }
 
 impl Allowance {
-    pub(super) fn new(loaded: &Loaded, limit: ValueLimit, is_before_call: bool) -> Self {
-        let (account, guest) = (Arc::clone(loaded.account()), Arc::clone(&loaded.name));
-        Self { account, guest, limit, is_before_call, used: 0, counted: 0, next_look: LOOK, share: None, refusal: None }
+    pub(super) fn new(account: Arc<Account>, guest: Arc<str>, limit: ValueLimit) -> Self {
+        Self { account, guest, limit, used: 0, counted: 0, next_look: LOOK, share: None, refusal: None }
     }
 
     /// Adds bytes, and returns whether they are within the limit. Only [`Allowance::check`] tells of a spent quota, so call that before
@@ -92,6 +107,11 @@ impl Allowance {
         self.next_look == 0
     }
 
+    /// Whether [`Allowance::take`] has said no.
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.used > self.limit.max || self.next_look == 0
+    }
+
     pub(super) fn give_back(&mut self, bytes: usize) {
         self.used = self.used.saturating_sub(bytes as u64);
         let surplus = self.counted.saturating_sub(self.used);
@@ -104,10 +124,11 @@ impl Allowance {
         if self.next_look == 0 {
             return std::future::pending().await;
         }
+        let is_before_call = self.limit.form == Form::Arguments;
         match self.refusal.take() {
-            _ if self.used > self.limit.max && self.is_before_call => Err(DynamicCallError::ArgumentsTooLarge(self.limit)),
+            _ if self.used > self.limit.max && is_before_call => Err(DynamicCallError::ArgumentsTooLarge(self.limit)),
             _ if self.used > self.limit.max => Err(DynamicCallError::ResultTooLarge(self.limit)),
-            Some(quota) => Err(GuestError::quota(&self.guest, quota).with_call_begun(!self.is_before_call).into()),
+            Some(quota) => Err(GuestError::quota(&self.guest, quota).with_call_begun(!is_before_call).into()),
             None => Ok(()),
         }
     }
@@ -122,7 +143,20 @@ pub(crate) struct CountedJson {
 impl CountedJson {
     /// An empty text for the arguments of a call.
     pub(crate) fn for_arguments(loaded: &Loaded) -> Self {
-        Self { text: Vec::new(), allowance: Allowance::new(loaded, ValueLimit::of_tenant(loaded), true) }
+        Self::empty(loaded, Form::Arguments)
+    }
+
+    pub(super) fn empty(loaded: &Loaded, form: Form) -> Self {
+        let limit = ValueLimit::of_tenant(loaded, form);
+        Self { text: Vec::new(), allowance: Allowance::new(Arc::clone(loaded.account()), Arc::clone(&loaded.name), limit) }
+    }
+
+    /// Makes room for a long part and a short rest. A buffer that grows in steps would need twice the memory.
+    pub(super) fn expect(&mut self, bytes: usize) {
+        let Allowance { used, limit, refusal, .. } = &self.allowance;
+        if refusal.is_none() && (LOOK..limit.max.saturating_sub(*used)).contains(&(bytes as u64)) {
+            self.text.reserve(bytes + 4096);
+        }
     }
 
     #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only requests arrive in parts"))]
@@ -137,7 +171,12 @@ impl io::Write for CountedJson {
         if !self.allowance.take(part.len()) {
             return Err(io::ErrorKind::OutOfMemory.into());
         }
-        self.text.extend_from_slice(part);
+        if self.allowance.refusal.is_none() {
+            self.text.extend_from_slice(part);
+        } else {
+            // The quota is spent. The rest is only measured, to learn whether it could ever fit.
+            self.text = Vec::new();
+        }
         Ok(part.len())
     }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{Component, ComponentExportIndex};
 
-use super::result_size::quarters_per_fuel;
 use super::types::{Labels, MAX_BYTES, TypeCopier, ValueType};
 
 /// A function of a plugin that can be called with JSON.
@@ -65,9 +64,8 @@ impl PluginFunction {
 pub(super) struct Signature {
     pub(super) parameters: Vec<ValueType>,
     pub(super) result: Option<ValueType>,
-    pub(super) is_async: bool,
-    /// The most memory that its result takes for each unit of wasmtime's fuel, in quarters of a byte.
-    pub(super) quarters_per_fuel: u64,
+    /// The number of the result's core values.
+    pub(super) result_slots: usize,
 }
 
 /// A checked build of a plugin whose world is not known in advance.
@@ -87,8 +85,7 @@ impl Exports {
             let (parameters, result) =
                 (copier.copy_all(ty.params().map(|it| it.1))?, copier.copy_payload(ty.results().next()).ok()?);
             let (names, _) = (copier.names(ty.params().map(|it| it.0))?, copier.names(interface.into_iter().chain([function]))?);
-            let quarters_per_fuel = quarters_per_fuel(result.as_ref());
-            let signature = Signature { parameters, result, is_async: ty.async_(), quarters_per_fuel };
+            let signature = Signature { result_slots: result.as_ref().map_or(0, ValueType::slots), parameters, result };
             exports.signatures.insert(exports.index(interface, function)?, Arc::new(signature));
             found.push((interface.map(str::to_owned), function.to_owned(), names.to_vec()));
             Some(())

@@ -1,6 +1,5 @@
 //! Plugins whose world is known only when the program runs. Their arguments and results are JSON.
 
-use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -8,14 +7,13 @@ use thiserror::Error as ThisError;
 use wasmtime::Store;
 use wasmtime::component::{Instance, InstancePre, Type, Val};
 
-use self::allowance::Allowance;
 pub(super) use self::allowance::CountedJson;
+use self::allowance::Form;
 pub use self::allowance::ValueLimit;
 pub use self::exports::PluginFunction;
 use self::exports::{Exports, Signature};
-use self::invocation::Returned;
-use self::reader::{Arguments, Misfit, Parameters};
-use self::types::ValueType;
+use self::lowering::Arguments;
+use self::reader::{Misfit, Parameters};
 use super::call::Call;
 use super::call::ranking::Origin;
 use super::cpu::route::Route;
@@ -25,8 +23,10 @@ use super::{GuestError, Host, Plugin, PluginWorld};
 mod allowance;
 mod exports;
 mod invocation;
+mod layout;
+mod lifting;
+mod lowering;
 mod reader;
-mod result_size;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -175,7 +175,8 @@ impl Plugin<AnyWorld> {
     ) -> Result<Option<Val>, DynamicCallError> {
         let unknown = || DynamicCallError::UnknownFunction(name.to_owned());
         let ty = self.exports()?.ty(interface, name).ok_or_else(unknown)?;
-        let (has_result, is_async, limit) = (ty.results().len() > 0, ty.async_(), ValueLimit::of_call(&self.loaded));
+        let (has_result, is_async, limit) =
+            (ty.results().len() > 0, ty.async_(), ValueLimit::of_call(&self.loaded, Form::ResultAsValues));
         let mut call = self.loaded.admit(Origin::Call, Route::of_name(name)).await.map_err(GuestError::from)?;
         let (start, ticket) = self.for_one_call(&mut call).await?;
         let (interface, name) = (interface.map(str::to_owned), name.to_owned());
@@ -197,7 +198,7 @@ impl Plugin<AnyWorld> {
     #[doc(hidden)]
     #[must_use]
     pub fn plain_json(value: Option<&Val>) -> impl serde::Serialize {
-        writer::Json(value, None)
+        writer::Json(value)
     }
 
     fn exports(&self) -> Result<Arc<Exports>, GuestError> {
@@ -222,32 +223,33 @@ impl Plugin<AnyWorld> {
     ) -> Result<JsonWork, GuestError> {
         let ((start, ticket), loaded) = (self.for_one_call(call).await?, self.loaded.clone());
         Ok(Box::pin(async move {
-            let limit = ValueLimit::of_tenant(&loaded);
-            let (arguments, of_arguments) = match async { target.read(json.await?).await }.await {
-                Ok(read) => read,
+            let arguments = match async { target.read(json.await?).await }.await {
+                Ok(arguments) => arguments,
                 Err(why) => return unless_of_guest(Err(why)),
             };
-            let (signature, guest) = (Arc::clone(&target.signature), loaded.clone());
-            let performing =
-                start.await?.perform(move |world, store| Box::pin(target.call(world, store, arguments, limit, guest)));
-            let (live, returned) = performing.await?;
-            drop(of_arguments);
-            let returned = live.end_call(ticket.filter(|_| returned.is_ok()), returned);
-            unless_of_guest(async { write(returned?, &signature, &loaded, limit).await }.await)
+            let performing = start.await?.perform(move |world, store| Box::pin(target.call(world, store, arguments, loaded)));
+            let (live, json) = performing.await?;
+            let json = live.end_call(ticket.filter(|_| json.is_ok()), json);
+            unless_of_guest(
+                async {
+                    let mut json = json?;
+                    json.allowance.check().await.map(|()| json)
+                }
+                .await,
+            )
         }))
     }
 }
 
 impl Target {
     /// The text and its values exist at the same time, so they share one limit.
-    async fn read(&self, CountedJson { text, mut allowance }: CountedJson) -> Result<(Arguments, Allowance), DynamicCallError> {
+    async fn read(&self, CountedJson { text, mut allowance }: CountedJson) -> Result<Arguments, DynamicCallError> {
         let Self { function, signature } = self;
-        let parameters =
-            Parameters { names: &function.parameters, types: &signature.parameters, wants_bytes: signature.passes_bytes() };
+        let parameters = Parameters { names: &function.parameters, types: &signature.parameters };
         let arguments = reader::read(&text, parameters, &mut |bytes| allowance.take(bytes));
         allowance.check().await?;
         allowance.give_back(text.len());
-        Ok((arguments.map_err(|Misfit { path, why }| DynamicCallError::Argument { path, why })?, allowance))
+        Ok(Arguments::new(arguments.map_err(|Misfit { path, why }| DynamicCallError::Argument { path, why })?, allowance))
     }
 
     async fn call(
@@ -255,19 +257,15 @@ impl Target {
         world: &AnyWorld,
         store: &mut Store<Host>,
         arguments: Arguments,
-        limit: ValueLimit,
         loaded: Loaded,
-    ) -> wasmtime::Result<Result<Returned, DynamicCallError>> {
+    ) -> wasmtime::Result<Result<CountedJson, DynamicCallError>> {
         let own = world.exports.signature(&self.function);
         let own = own.filter(|(_, own)| own.parameters == self.signature.parameters && own.result == self.signature.result);
         let Some((function, own)) = own.and_then(|(index, own)| Some((world.instance.get_func(&mut *store, index)?, own))) else {
             return Ok(Err(GuestError::start(&loaded.name, "a build with other types has just replaced it: try again").into()));
         };
-        // Wasmtime makes the result before it can be counted, so it must not exceed the tenant's memory by itself.
-        store.set_hostcall_fuel(usize::try_from(limit.max.saturating_mul(4) / own.quarters_per_fuel).unwrap_or(usize::MAX));
-        let may_exceed_quota = loaded.account().quotas().memory.is_some() && own.result.as_ref().is_some_and(ValueType::has_list);
-        let call = pin!(own.call(function, store, arguments));
-        within(limit, own.is_async, if may_exceed_quota { invocation::without_pause_in_cleanup(call).await } else { call.await })
+        let json = CountedJson::empty(&loaded, Form::ResultAsJson);
+        invocation::call_for_json(function, store, arguments, own.result_slots, json).await.map(Ok)
     }
 }
 
@@ -285,23 +283,4 @@ fn unless_of_guest<R>(end: Result<R, DynamicCallError>) -> Result<Result<R, Dyna
         Err(DynamicCallError::Guest(why)) => Err(why),
         end => Ok(end),
     }
-}
-
-/// The values and their JSON each have the limit, and both count for the quota while they exist.
-async fn write(
-    returned: Returned,
-    signature: &Signature,
-    loaded: &Loaded,
-    limit: ValueLimit,
-) -> Result<CountedJson, DynamicCallError> {
-    let mut of_values = Allowance::new(loaded, limit, false);
-    if let (Returned::Value(Some(value)), true) = (&returned, loaded.account().is_metered()) {
-        of_values.take(result_size::heap_bytes(value));
-        of_values.check().await?;
-    }
-    let mut json =
-        CountedJson { text: Vec::with_capacity(returned.json_length()), allowance: Allowance::new(loaded, limit, false) };
-    // Only the allowance can make this fail.
-    let _ = returned.write(signature.result.as_ref(), &mut serde_json::Serializer::new(&mut json));
-    json.allowance.check().await.map(|()| json)
 }

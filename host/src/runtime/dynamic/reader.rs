@@ -11,7 +11,6 @@ use base64::alphabet::STANDARD;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
-use wasmtime::component::Val;
 
 use super::types::{Labels, ValueType};
 
@@ -26,6 +25,9 @@ const MAX_F32: f64 = 3.402_823_5e38;
 /// The most characters of a client's text in an error.
 const QUOTED: usize = 64;
 
+/// What each value counts for besides its text or its bytes: its place, and what the allocator adds to its content.
+pub(super) const VALUE_BYTES: usize = size_of::<Argument>() + 16;
+
 static RESULT: LazyLock<Labels> = LazyLock::new(|| ["ok", "err"].into_iter().collect());
 static OPTION: LazyLock<Labels> = LazyLock::new(|| ["some"].into_iter().collect());
 
@@ -34,13 +36,31 @@ static OPTION: LazyLock<Labels> = LazyLock::new(|| ["some"].into_iter().collect(
 pub(super) struct Parameters<'a> {
     pub(super) names: &'a Labels,
     pub(super) types: &'a [ValueType],
-    /// Whether the only parameter has bytes, which are wanted as they are.
-    pub(super) wants_bytes: bool,
 }
 
-pub(super) enum Arguments {
-    Values(Vec<Val>),
-    Bytes(Vec<u8>),
+/// An argument, or a part of one. Only its type tells what it means.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Argument {
+    /// A number, a `bool`, a `char` or flags, as the core value of the canonical ABI. One of 32 bits is extended with zeros.
+    Bits(u64),
+    Text(Box<str>),
+    Bytes(Box<[u8]>),
+    /// Those of a list, a tuple or a record.
+    Items(Box<[Self]>),
+    /// The number of a case, and its payload.
+    Case(usize, Option<Box<Self>>),
+}
+
+impl From<f32> for Argument {
+    fn from(number: f32) -> Self {
+        Self::Bits(number.to_bits().into())
+    }
+}
+
+impl From<f64> for Argument {
+    fn from(number: f64) -> Self {
+        Self::Bits(number.to_bits())
+    }
 }
 
 /// Why the arguments do not fit.
@@ -52,12 +72,16 @@ pub(super) struct Misfit {
 }
 
 /// Reads an object with named arguments. `allow` is asked before memory is used, and reading ends if it refuses.
-pub(super) fn read(json: &[u8], parameters: Parameters<'_>, allow: &mut dyn FnMut(usize) -> bool) -> Result<Arguments, Misfit> {
+pub(super) fn read(
+    json: &[u8],
+    parameters: Parameters<'_>,
+    allow: &mut dyn FnMut(usize) -> bool,
+) -> Result<Box<[Argument]>, Misfit> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
-    let mut state = State { allow, path: Vec::new(), bytes: parameters.wants_bytes.then(Vec::new) };
+    let mut state = State { allow, path: Vec::new() };
     let mut json = serde_json::Deserializer::from_slice(json);
     match json.deserialize_any(Object(parameters, &mut state)).and_then(|values| json.end().map(|()| values)) {
-        Ok(values) => Ok(state.bytes.map_or(Arguments::Values(values), Arguments::Bytes)),
+        Ok(values) => Ok(values),
         Err(why) => {
             let path: String = state.path.into_iter().rev().collect();
             let why = if why.is_data() { why.to_string() } else { format!("the JSON is malformed: {why}") };
@@ -70,17 +94,11 @@ struct State<'a> {
     allow: &'a mut dyn FnMut(usize) -> bool,
     /// The way to an error, from the inside out.
     path: Vec<String>,
-    /// Takes the argument if it is wanted as bytes.
-    bytes: Option<Vec<u8>>,
 }
 
 impl State<'_> {
     fn take<E: Error>(&mut self, bytes: usize) -> Result<(), E> {
         if (self.allow)(bytes) { Ok(()) } else { Err(E::custom("it is too large")) }
-    }
-
-    fn own<E: Error>(&mut self, text: &str) -> Result<String, E> {
-        self.take(text.len()).map(|()| text.to_owned())
     }
 
     /// Notes that an error is in this field.
@@ -102,7 +120,7 @@ impl State<'_> {
         mut object: A,
         names: &Labels,
         types: &[ValueType],
-    ) -> Result<Vec<Val>, A::Error> {
+    ) -> Result<Box<[Argument]>, A::Error> {
         let mut values = vec![None; names.len()];
         while let Some(at) = self.key(&mut object, names)? {
             let value = match values[at] {
@@ -111,9 +129,9 @@ impl State<'_> {
             };
             values[at] = Some(value.map_err(|why| self.in_field(&names[at], why))?);
         }
-        let complete = |(value, (name, ty)): (Option<Val>, (&String, &ValueType))| match (value, ty) {
+        let complete = |(value, (name, ty)): (Option<Argument>, (&String, &ValueType))| match (value, ty) {
             (Some(value), _) => Ok(value),
-            (None, ValueType::Option(_)) => self.take(size_of::<Val>()).map(|()| Val::Option(None)),
+            (None, ValueType::Option(_)) => self.take(VALUE_BYTES).map(|()| Argument::Case(0, None)),
             (None, ty) => Err(self.in_field(name, A::Error::custom(format!("it is missing; give {}", expected(ty))))),
         };
         values.into_iter().zip(names.iter().zip(types)).map(complete).collect()
@@ -125,7 +143,7 @@ impl State<'_> {
         mut object: A,
         names: &Labels,
         payload: impl Fn(usize) -> Option<&'t ValueType>,
-    ) -> Result<(usize, Option<Box<Val>>), A::Error> {
+    ) -> Result<(usize, Option<Box<Argument>>), A::Error> {
         let not_one = || A::Error::custom(format!("expected exactly one of the keys {}", listed(names)));
         let at = self.key(&mut object, names)?.ok_or_else(not_one)?;
         let value = match payload(at) {
@@ -136,17 +154,8 @@ impl State<'_> {
         if object.next_key::<IgnoredAny>()?.is_some() { Err(not_one()) } else { Ok((at, value)) }
     }
 
-    fn item<'de, A: SeqAccess<'de>>(&mut self, list: &mut A, at: usize, ty: &ValueType) -> Result<Option<Val>, A::Error> {
+    fn item<'de, A: SeqAccess<'de>>(&mut self, list: &mut A, at: usize, ty: &ValueType) -> Result<Option<Argument>, A::Error> {
         list.next_element_seed(Value(ty, self)).inspect_err(|_| self.path.push(format!("[{at}]")))
-    }
-
-    fn of_bytes<E: Error>(&mut self, bytes: Vec<u8>) -> Result<Val, E> {
-        if let Some(wanted) = &mut self.bytes {
-            *wanted = bytes;
-            return Ok(Val::List(Vec::new()));
-        }
-        self.take(bytes.len().saturating_mul(size_of::<Val>()))?;
-        Ok(Val::List(bytes.into_iter().map(Val::U8).collect()))
     }
 }
 
@@ -154,17 +163,17 @@ impl State<'_> {
 struct Object<'a, 's>(Parameters<'a>, &'a mut State<'s>);
 
 impl<'de> Visitor<'de> for Object<'_, '_> {
-    type Value = Vec<Val>;
+    type Value = Box<[Argument]>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object with the arguments by name")
     }
 
-    fn visit_str<E: Error>(self, _: &str) -> Result<Vec<Val>, E> {
+    fn visit_str<E: Error>(self, _: &str) -> Result<Box<[Argument]>, E> {
         Err(no_text(&self))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Vec<Val>, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Box<[Argument]>, A::Error> {
         self.1.fields(object, self.0.names, self.0.types)
     }
 }
@@ -198,9 +207,9 @@ impl Visitor<'_> for Null {
 struct Value<'a, 's>(&'a ValueType, &'a mut State<'s>);
 
 impl<'de> DeserializeSeed<'de> for Value<'_, '_> {
-    type Value = Val;
+    type Value = Argument;
 
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Val, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Argument, D::Error> {
         use ValueType::{S8, S16, S32, S64, U8, U16, U32, U64};
 
         match self.0 {
@@ -214,12 +223,12 @@ impl<'de> DeserializeSeed<'de> for Value<'_, '_> {
 
 impl Value<'_, '_> {
     /// Counts a value, or says what was expected.
-    fn made<E: Error>(self, value: Option<Val>) -> Result<Val, E> {
+    fn made<E: Error>(self, value: Option<Argument>) -> Result<Argument, E> {
         let value = value.ok_or_else(|| E::custom(format!("expected {}", expected(self.0))))?;
-        self.1.take(size_of::<Val>()).map(|()| value)
+        self.1.take(VALUE_BYTES).map(|()| value)
     }
 
-    fn whole_number<E: Error>(self, json: &str) -> Result<Val, E> {
+    fn whole_number<E: Error>(self, json: &str) -> Result<Argument, E> {
         let number = if !json.starts_with('"') {
             json.parse().ok().or_else(|| without_fraction(json))
         } else if matches!(self.0, ValueType::S64 | ValueType::U64) {
@@ -232,16 +241,15 @@ impl Value<'_, '_> {
         self.made(value)
     }
 
-    fn list<'de, A: SeqAccess<'de>>(&mut self, mut list: A) -> Result<Option<Val>, A::Error> {
+    fn list<'de, A: SeqAccess<'de>>(&mut self, mut list: A) -> Result<Option<Argument>, A::Error> {
         let (ty, state, mut items) = (self.0, &mut *self.1, Vec::new());
         Ok(match ty {
             ValueType::List(ty) => {
                 while let Some(item) = state.item(&mut list, items.len(), ty)? {
                     items.push(item);
                 }
-                // Only the items have counted. The room of a short list can be four times theirs.
-                items.shrink_to_fit();
-                Some(Val::List(items))
+                // Only the items have counted, so the spare room is freed.
+                Some(Argument::Items(items.into_boxed_slice()))
             }
             ValueType::Tuple(types) => {
                 items.reserve_exact(types.len());
@@ -250,28 +258,27 @@ impl Value<'_, '_> {
                     items.push(item);
                 }
                 // `Null` refuses a surplus item without reading it.
-                matches!(list.next_element::<Null>(), Ok(None)).then_some(Val::Tuple(items))
+                matches!(list.next_element::<Null>(), Ok(None)).then(|| Argument::Items(items.into()))
             }
             ValueType::Bytes => {
                 // Each number is dropped at once, so only its byte counts.
-                let (mut bytes, mut free) = (Vec::new(), State { allow: &mut |_| true, path: Vec::new(), bytes: None });
-                while let Some(Val::U8(byte)) =
+                let (mut bytes, mut free) = (Vec::new(), State { allow: &mut |_| true, path: Vec::new() });
+                while let Some(Argument::Bits(byte)) =
                     free.item(&mut list, bytes.len(), &ValueType::U8).inspect_err(|_| state.path.append(&mut free.path))?
                 {
                     state.take::<A::Error>(1)?;
-                    bytes.push(byte);
+                    bytes.push(byte.to_le_bytes()[0]);
                 }
-                Some(state.of_bytes::<A::Error>(bytes)?)
+                Some(Argument::Bytes(bytes.into()))
             }
             ValueType::Flags(names) => {
-                let mut set = Vec::new();
-                while let Some(Val::String(name)) = state.item(&mut list, set.len(), &ValueType::String)? {
-                    if names.position(&name).is_none() || set.contains(&name) {
-                        return Ok(None);
-                    }
-                    set.push(name);
+                let mut set = 0_u64;
+                while let Some(Argument::Text(name)) = state.item(&mut list, set.count_ones() as usize, &ValueType::String)? {
+                    // The validator allows 32 flags.
+                    let Some(bit) = names.position(&name).map(|at| 1 << at).filter(|bit| set & bit == 0) else { return Ok(None) };
+                    set |= bit;
                 }
-                Some(Val::Flags(set))
+                Some(Argument::Bits(set))
             }
             _ => None,
         })
@@ -279,95 +286,92 @@ impl Value<'_, '_> {
 }
 
 impl<'de> Visitor<'de> for Value<'_, '_> {
-    type Value = Val;
+    type Value = Argument;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&expected(self.0))
     }
 
-    fn visit_bool<E: Error>(self, truth: bool) -> Result<Val, E> {
-        let value = matches!(self.0, ValueType::Bool).then_some(Val::Bool(truth));
+    fn visit_bool<E: Error>(self, truth: bool) -> Result<Argument, E> {
+        let value = matches!(self.0, ValueType::Bool).then_some(Argument::Bits(truth.into()));
         self.made(value)
     }
 
-    fn visit_i64<E: Error>(self, number: i64) -> Result<Val, E> {
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Argument, E> {
         let value = integer(self.0, number.into());
         self.made(value)
     }
 
-    fn visit_u64<E: Error>(self, number: u64) -> Result<Val, E> {
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Argument, E> {
         let value = integer(self.0, number.into());
         self.made(value)
     }
 
-    fn visit_f64<E: Error>(self, number: f64) -> Result<Val, E> {
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Argument, E> {
         let value = match self.0 {
-            ValueType::F64 => Some(Val::Float64(number)),
+            ValueType::F64 => Some(number.into()),
             // A cast would round a second time, which changes a few numbers.
-            ValueType::F32 => format!("{number:e}").parse().ok().filter(|_| number.abs() <= MAX_F32).map(Val::Float32),
+            ValueType::F32 => format!("{number:e}").parse::<f32>().ok().filter(|_| number.abs() <= MAX_F32).map(Argument::from),
             _ => None,
         };
         self.made(value)
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<Val, E> {
+    fn visit_str<E: Error>(self, text: &str) -> Result<Argument, E> {
         let is_special = matches!(text, "nan" | "inf" | "-inf");
         let value = match self.0 {
-            ValueType::String => Some(Val::String(self.1.own(text)?)),
-            ValueType::Char => text.parse().ok().map(Val::Char),
-            ValueType::F32 if is_special => text.parse().ok().map(Val::Float32),
-            ValueType::F64 if is_special => text.parse().ok().map(Val::Float64),
+            ValueType::String => self.1.take(text.len()).map(|()| Some(Argument::Text(text.into())))?,
+            ValueType::Char => text.parse::<char>().ok().map(|letter| Argument::Bits(letter.into())),
+            ValueType::F32 if is_special => text.parse::<f32>().ok().map(Argument::from),
+            ValueType::F64 if is_special => text.parse::<f64>().ok().map(Argument::from),
             ValueType::Bytes => {
                 self.1.take(text.len() / 4 * 3)?;
-                BASE64.decode(text).ok().map(|bytes| self.1.of_bytes(bytes)).transpose()?
+                BASE64.decode(text).ok().map(|bytes| Argument::Bytes(bytes.into()))
             }
-            ValueType::Enum(names) if names.position(text).is_some() => Some(Val::Enum(self.1.own(text)?)),
-            ValueType::Variant(names, payloads) if names.position(text).is_some_and(|at| payloads[at].is_none()) => {
-                Some(Val::Variant(self.1.own(text)?, None))
+            ValueType::Enum(names) => names.position(text).map(|at| Argument::Case(at, None)),
+            ValueType::Variant(names, payloads) => {
+                names.position(text).filter(|at| payloads[*at].is_none()).map(|at| Argument::Case(at, None))
             }
             _ => None,
         };
         self.made(value)
     }
 
-    fn visit_unit<E: Error>(self) -> Result<Val, E> {
+    fn visit_unit<E: Error>(self) -> Result<Argument, E> {
         self.made(None)
     }
 
-    fn visit_none<E: Error>(self) -> Result<Val, E> {
-        self.made(Some(Val::Option(None)))
+    fn visit_none<E: Error>(self) -> Result<Argument, E> {
+        self.made(Some(Argument::Case(0, None)))
     }
 
-    fn visit_some<D: Deserializer<'de>>(self, json: D) -> Result<Val, D::Error> {
+    fn visit_some<D: Deserializer<'de>>(self, json: D) -> Result<Argument, D::Error> {
         match self.0 {
             ValueType::Option(inner) if !matches!(**inner, ValueType::Option(_)) => {
                 let inner = Value(inner, self.1).deserialize(json)?;
-                self.made(Some(Val::Option(Some(Box::new(inner)))))
+                self.made(Some(Argument::Case(1, Some(Box::new(inner)))))
             }
             _ => json.deserialize_any(self),
         }
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(mut self, list: A) -> Result<Val, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(mut self, list: A) -> Result<Argument, A::Error> {
         let value = self.list(list)?;
         self.made(value)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Val, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Argument, A::Error> {
         let value = match self.0 {
-            ValueType::Record(names, types) => {
-                self.1.take::<A::Error>(names.iter().map(|name| size_of::<String>() + name.len()).sum())?;
-                Some(Val::Record(names.iter().cloned().zip(self.1.fields(object, names, types)?).collect()))
-            }
+            ValueType::Record(names, types) => Some(Argument::Items(self.1.fields(object, names, types)?)),
             ValueType::Variant(names, payloads) => match self.1.case(object, names, |at| payloads[at].as_ref())? {
-                (at, Some(payload)) => Some(Val::Variant(self.1.own::<A::Error>(&names[at])?, Some(payload))),
+                (at, Some(payload)) => Some(Argument::Case(at, Some(payload))),
                 (_, None) => None,
             },
             ValueType::Result(payloads) => {
                 let (at, payload) = self.1.case(object, &RESULT, |at| payloads[at].as_ref())?;
-                Some(Val::Result(if at == 0 { Ok(payload) } else { Err(payload) }))
+                Some(Argument::Case(at, payload))
             }
-            ValueType::Option(inner) => Some(Val::Option(self.1.case(object, &OPTION, |_| Some(&**inner))?.1)),
+            ValueType::Option(inner) => Some(Argument::Case(1, self.1.case(object, &OPTION, |_| Some(&**inner))?.1)),
             _ => None,
         };
         self.made(value)
@@ -388,18 +392,19 @@ fn without_fraction(json: &str) -> Option<i128> {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a float has the nearest value")]
-fn integer(ty: &ValueType, number: i128) -> Option<Val> {
+fn integer(ty: &ValueType, number: i128) -> Option<Argument> {
+    let signed = |number: i32| Argument::Bits(number.cast_unsigned().into());
     match ty {
-        ValueType::S8 => number.try_into().ok().map(Val::S8),
-        ValueType::U8 => number.try_into().ok().map(Val::U8),
-        ValueType::S16 => number.try_into().ok().map(Val::S16),
-        ValueType::U16 => number.try_into().ok().map(Val::U16),
-        ValueType::S32 => number.try_into().ok().map(Val::S32),
-        ValueType::U32 => number.try_into().ok().map(Val::U32),
-        ValueType::S64 => number.try_into().ok().map(Val::S64),
-        ValueType::U64 => number.try_into().ok().map(Val::U64),
-        ValueType::F32 => Some(Val::Float32(number as f32)),
-        ValueType::F64 => Some(Val::Float64(number as f64)),
+        ValueType::S8 => i8::try_from(number).ok().map(|number| signed(number.into())),
+        ValueType::U8 => u8::try_from(number).ok().map(|number| Argument::Bits(number.into())),
+        ValueType::S16 => i16::try_from(number).ok().map(|number| signed(number.into())),
+        ValueType::U16 => u16::try_from(number).ok().map(|number| Argument::Bits(number.into())),
+        ValueType::S32 => i32::try_from(number).ok().map(signed),
+        ValueType::U32 => u32::try_from(number).ok().map(|number| Argument::Bits(number.into())),
+        ValueType::S64 => i64::try_from(number).ok().map(|number| Argument::Bits(number.cast_unsigned())),
+        ValueType::U64 => u64::try_from(number).ok().map(Argument::Bits),
+        ValueType::F32 => Some((number as f32).into()),
+        ValueType::F64 => Some((number as f64).into()),
         _ => None,
     }
 }

@@ -3,30 +3,37 @@
 use proptest::prelude::*;
 use serde_json::json;
 
+use self::values::{Large, as_value};
+use super::reader::{Argument, VALUE_BYTES};
 use super::types::ValueType as T;
 use super::writer::Json;
 use super::*;
+
+mod canonical_abi;
+mod values;
 
 fn names(names: &[&str]) -> types::Labels {
     names.iter().copied().collect()
 }
 
 /// Reads `{"it": JSON}` within this many bytes.
-fn read_within(ty: &T, json: &str, mut left: usize) -> Result<Val, Misfit> {
-    let parameters = Parameters { names: &names(&["it"]), types: std::slice::from_ref(ty), wants_bytes: false };
+fn read_within(ty: &T, json: &str, mut left: usize) -> Result<Argument, Misfit> {
+    let parameters = Parameters { names: &names(&["it"]), types: std::slice::from_ref(ty) };
     let mut allow = |bytes| left.checked_sub(bytes).map(|rest| left = rest).is_some();
-    match reader::read(format!(r#"{{"it": {json}}}"#).as_bytes(), parameters, &mut allow)? {
-        Arguments::Values(mut values) => Ok(values.remove(0)),
-        Arguments::Bytes(_) => unreachable!(),
-    }
+    reader::read(format!(r#"{{"it": {json}}}"#).as_bytes(), parameters, &mut allow).map(|values| values.into_vec().remove(0))
 }
 
 fn read(ty: &T, json: &str) -> Result<Val, Misfit> {
-    read_within(ty, json, usize::MAX)
+    read_within(ty, json, usize::MAX).map(|argument| as_value(ty, &argument, Large::AsNumbers))
 }
 
-fn written(value: &Val, ty: Option<&T>) -> String {
-    serde_json::to_string(&Json(Some(value), ty)).unwrap()
+fn written(value: &Val) -> String {
+    serde_json::to_string(&Json(Some(value))).unwrap()
+}
+
+/// The JSON of a response, except that a whole float has no fraction.
+fn written_with_strings(value: &Val, ty: &T) -> String {
+    written(&as_value(ty, &read_within(ty, &written(value), usize::MAX).unwrap(), Large::AsStrings))
 }
 
 fn value_type() -> impl Strategy<Value = T> {
@@ -66,14 +73,14 @@ fn value_of(ty: &T, random: &mut impl FnMut() -> u64) -> Val {
         T::F32 => Val::Float32([f32::from_bits(bits as u32), f32::NEG_INFINITY, -0.0, 7.038_531e-26, f32::MAX][at(5)]),
         T::F64 => Val::Float64([f64::from_bits(bits), f64::NAN, f64::INFINITY, 1e20, 3.0][at(5)]),
         T::Char => Val::Char(char::from_u32(at(0x11_0000) as u32).unwrap_or('"')),
-        T::String => Val::String(["", "nan", "\0\"\\\u{1f411}", "17"][at(4)].to_owned()),
+        T::String => Val::String(["", "nan", "\0\"\\\u{1f411}", "17", "é"][at(5)].to_owned()),
         T::Bytes => Val::List(bits.to_be_bytes().into_iter().take(at(9)).map(Val::U8).collect()),
         T::List(ty) => Val::List((0..at(3)).map(|_| value_of(ty, random)).collect()),
         T::Tuple(types) => Val::Tuple(types.iter().map(|ty| value_of(ty, random)).collect()),
         T::Record(names, types) => Val::Record(names.iter().cloned().zip(types.iter().map(|ty| value_of(ty, random))).collect()),
-        T::Variant(names, types) => Val::Variant(names[at(3)].clone(), payload(types[at(3)].as_ref())),
-        T::Enum(names) => Val::Enum(names[at(2)].clone()),
-        T::Flags(names) => Val::Flags(names[..at(3)].to_vec()),
+        T::Variant(names, types) => Val::Variant(names[at(names.len())].clone(), payload(types[at(names.len())].as_ref())),
+        T::Enum(names) => Val::Enum(names[at(names.len())].clone()),
+        T::Flags(names) => Val::Flags(names[at(names.len() + 1)..].to_vec()),
         T::Option(ty) => Val::Option(payload(Some(&**ty).filter(|_| at(3) > 0))),
         T::Result(types) if at(2) == 0 => Val::Result(Ok(payload(types[0].as_ref()))),
         T::Result(types) => Val::Result(Err(payload(types[1].as_ref()))),
@@ -85,20 +92,27 @@ proptest! {
     fn value_comes_back_from_both_forms(ty in value_type(), seeds in prop::collection::vec(any::<u64>(), 50)) {
         let mut seeds = seeds.into_iter().cycle();
         let value = value_of(&ty, &mut || seeds.next().unwrap());
-        for json in [written(&value, Some(&ty)), written(&value, None)] {
+        for json in [written_with_strings(&value, &ty), written(&value)] {
             prop_assert_eq!(&read(&ty, &json).unwrap(), &value, "{}", json);
         }
     }
 }
 
 #[test]
-fn value_with_its_type_has_strings_for_large_integers_and_bytes() {
-    let ty = T::Tuple(vec![T::U64, T::S64, T::Bytes, T::Bytes, T::U32, T::F32]);
+fn value_in_a_response_has_strings_for_large_integers_and_bytes() {
+    let ty = T::Tuple(vec![T::U64, T::S64, T::Bytes, T::Bytes, T::U32, T::F32, T::F64]);
     let bytes = |bytes: &[u8]| Val::List(bytes.iter().copied().map(Val::U8).collect());
-    let value =
-        Val::Tuple(vec![Val::U64(u64::MAX), Val::S64(-1), bytes(&[255, 254]), bytes(&[]), Val::U32(7), Val::Float32(0.1)]);
-    assert_eq!(written(&value, Some(&ty)), r#"["18446744073709551615","-1","//4=","",7,0.1]"#);
-    assert_eq!(written(&value, None), "[18446744073709551615,-1,[255,254],[],7,0.1]");
+    let value = Val::Tuple(vec![
+        Val::U64(u64::MAX),
+        Val::S64(-1),
+        bytes(&[255, 254]),
+        bytes(&[]),
+        Val::U32(7),
+        Val::Float32(0.1),
+        Val::Float64(3.0),
+    ]);
+    assert_eq!(canonical_abi::response(&ty, &value), r#"["18446744073709551615","-1","//4=","",7,0.1,3.0]"#);
+    assert_eq!(written(&value), "[18446744073709551615,-1,[255,254],[],7,0.1,3]");
 }
 
 #[test]
@@ -166,11 +180,11 @@ fn misfit_has_its_path() {
 }
 
 #[test]
-fn reader_asks_for_each_byte_that_becomes_a_value() {
-    let needed = 3000 * size_of::<Val>();
-    for json in [format!("{:?}", "AAAA".repeat(1000)), format!("{:?}", [0; 3000])] {
-        assert!(read_within(&T::Bytes, &json, needed).unwrap_err().why.starts_with("it is too large"));
-        read_within(&T::Bytes, &json, needed + 4000).unwrap();
+fn reader_asks_for_each_byte_and_each_value() {
+    let (base64, array) = (format!("{:?}", "AAAA".repeat(1000)), format!("{:?}", [0; 3000]));
+    for (ty, json, each) in [(T::Bytes, &base64, 1), (T::Bytes, &array, 1), (T::List(Box::new(T::S8)), &array, VALUE_BYTES)] {
+        assert!(read_within(&ty, json, 3000 * each).unwrap_err().why.starts_with("it is too large"));
+        read_within(&ty, json, 3000 * each + VALUE_BYTES).unwrap();
     }
 }
 

@@ -68,15 +68,16 @@ pub(super) enum ValueType {
 }
 
 impl ValueType {
-    /// Whether its dynamic values can be many times as large as those of the guest.
-    pub(super) fn has_list(&self) -> bool {
+    /// How many core values it has in the canonical ABI.
+    pub(super) fn slots(&self) -> usize {
+        let with_case = |payloads: &[Option<Self>]| 1 + payloads.iter().flatten().map(Self::slots).max().unwrap_or(0);
         match self {
-            Self::Bytes | Self::List(_) => true,
-            Self::Tuple(types) | Self::Record(_, types) => types.iter().any(Self::has_list),
-            Self::Variant(_, payloads) => payloads.iter().flatten().any(Self::has_list),
-            Self::Result(payloads) => payloads.iter().flatten().any(Self::has_list),
-            Self::Option(inner) => inner.has_list(),
-            _ => false,
+            Self::String | Self::Bytes | Self::List(_) => 2,
+            Self::Tuple(types) | Self::Record(_, types) => types.iter().map(Self::slots).sum(),
+            Self::Variant(_, payloads) => with_case(payloads),
+            Self::Result(payloads) => with_case(&**payloads),
+            Self::Option(inner) => 1 + inner.slots(),
+            _ => 1,
         }
     }
 }

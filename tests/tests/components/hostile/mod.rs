@@ -14,6 +14,7 @@ mod guests;
 mod memory;
 mod output;
 mod platform;
+mod results;
 mod stages;
 
 use std::path::Path;

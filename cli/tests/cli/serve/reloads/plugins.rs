@@ -169,9 +169,11 @@ fn plugin_values_stay_within_the_memory_of_their_tenant() {
 
     let mut value = all();
     value["data"] = data.into();
+    assert!(server.serving.call("/a/echo.value", json!({ "value": value })).json == value);
+    value["shapes"] = vec!["point"; 800_000].into();
     let (arguments, result) = (
         server.serving.call("/a/echo.value", json!({ "value": value })),
-        server.serving.call("/a/zeros", json!({ "count": 3_000_000 })),
+        server.serving.call("/a/zeros", json!({ "count": 26_000_000 })),
     );
     assert_eq!((arguments.problem(), result.problem()), ((413, "bad-request"), (500, "trap")));
     assert!([arguments, result].iter().all(|it| it.detail().contains("more than 33554432 bytes of memory (`quotas.memory`)")));
