@@ -34,6 +34,11 @@ impl Api {
         Ok(Self { functions, left_out, document })
     }
 
+    /// A sentence for each type and function that has another name in generated clients.
+    pub(crate) fn renamed(&self) -> &[String] {
+        &self.document.renamed
+    }
+
     /// The parts of the document for a route at this path, with these requirements of security.
     pub(crate) fn document(&self, path: &str, security: &Value) -> [Bytes; 2] {
         self.document.for_route(path, security)

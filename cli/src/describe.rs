@@ -1,8 +1,9 @@
 //! `bellwether openapi`: describes the API that `serve` offers for a plugin.
 
+use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
-use bellwether::config::ConfiguredGuest;
+use bellwether::config::{ConfiguredGuest, HttpRoute};
 use bellwether::runtime::{ComponentInfo, ReadingTrial};
 use clap::{ArgGroup, Args};
 use serde_json::json;
@@ -11,12 +12,12 @@ use crate::api::Api;
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::world_source::WorldOptions;
-use crate::{output, world_source};
+use crate::{openapi, output, world_source};
 
 /// Prints the OpenAPI document of a plugin, from which tools generate clients.
 ///
 /// It describes the API that `bellwether serve` offers, which also has it as `/openapi.json`. Only WIT has comments, so give --world to get
-/// descriptions.
+/// descriptions. The document of a guest has the path of its first route as its server.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("source").args(["component", "world"]).required(true))]
 #[allow(clippy::doc_markdown, reason = "a help text shows backticks as they are")]
@@ -35,7 +36,8 @@ Examples:
 
 /// Performs [`Options`].
 pub(crate) async fn openapi(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    let configured = options.component.as_deref().map(|name| settings.guest(name)).transpose()?.flatten();
+    let config = if options.component.is_some() { settings.read_config()? } else { None };
+    let configured = options.component.as_deref().map(|name| settings.guest_in(config.as_ref(), name)).transpose()?.flatten();
     let file = configured.as_ref().map(ConfiguredGuest::component).or(options.component.as_deref());
     let unusable =
         |why| Failure::new(status::UNUSABLE, format!("{} {why}", file.map_or("the world".into(), |it| it.to_string_lossy())));
@@ -50,11 +52,50 @@ pub(crate) async fn openapi(settings: &Settings, options: &Options) -> Result<u8
         (None, None) => return Err(Failure::usage("name a plugin, or give --world")),
     };
     let api = Api::of(&world).map_err(unusable)?;
-    api.left_out.iter().for_each(|note| output::warn(note));
+    let pitfalls = openapi::pitfalls(&world, &openapi::callable(&world).0);
+    api.left_out.iter().chain(api.renamed()).chain(&pitfalls).for_each(|note| output::warn(note));
+    let mut routes = config.iter().flat_map(|config| &config.http().routes);
+    let route = configured.as_ref().and_then(|guest| routes.find(|route| route.guest() == guest.name()));
     // An empty requirement lets a client go without a token.
-    let document = api.document("/", &json!([{}, { "token": [] }])).concat();
-    output::json(
-        &serde_json::from_slice(&document).map_err(|why| unusable(format!("has types that are nested too deeply: {why}")))?,
-    )
-    .map(|()| 0)
+    let document = api.document(&route.map_or_else(|| "/".to_owned(), HttpRoute::path), &json!([{}, { "token": [] }])).concat();
+    let document = String::from_utf8_lossy(&document);
+    output::json_text(if io::stdout().is_terminal() { indented(&document) } else { document.into_owned() }).map(|()| 0)
+}
+
+/// Lays out JSON that has no spaces. Parsing it would sort the fields.
+fn indented(json: &str) -> String {
+    let (mut text, mut letters, mut depth, mut is_in_string) = (String::new(), json.chars().peekable(), 0_usize, false);
+    let new_line = |depth| format!("\n{}", "  ".repeat(depth));
+    while let Some(letter) = letters.next() {
+        if !is_in_string && matches!(letter, '}' | ']') {
+            depth = depth.saturating_sub(1);
+            text += &new_line(depth);
+        }
+        text.push(letter);
+        match letter {
+            '"' => is_in_string = !is_in_string,
+            '\\' => text.extend(letters.next()),
+            _ if is_in_string => {}
+            '{' | '[' if matches!(letters.peek(), Some('}' | ']')) => text.extend(letters.next()),
+            '{' | '[' => {
+                depth += 1;
+                text += &new_line(depth);
+            }
+            ',' => text += &new_line(depth),
+            ':' => text.push(' '),
+            _ => {}
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn document_on_a_terminal_is_laid_out_as_other_json() {
+        let value = json!({ "a": [], "b": {}, "c\\": ["{\"[,:]\\", [1, { "d": null }]] });
+        assert_eq!(indented(&value.to_string()), format!("{value:#}"));
+    }
 }

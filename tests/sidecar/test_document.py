@@ -1,6 +1,7 @@
 """The served API against its own OpenAPI document, with requests that Schemathesis generates."""
 
 import base64
+import json
 import math
 import struct
 import subprocess
@@ -25,12 +26,33 @@ def document_of(component, folder):
         yield f"{server.url}/openapi.json"
 
 
+def as_read(part):
+    """A document with the forms that only a request can have. Generated clients need one form, so the served document lacks them."""
+    match part:
+        case {"type": "string", "format": "int64"}:
+            return {"anyOf": [part, {"type": "integer", "minimum": -(2**63), "maximum": 2**63 - 1}]}
+        case {"type": "string", "format": "uint64"}:
+            return {"anyOf": [part, {"type": "integer", "minimum": 0, "maximum": 2**64 - 1}]}
+        case {"contentEncoding": "base64"}:
+            return {"anyOf": [part, {"type": "array", "items": {"type": "integer", "minimum": 0, "maximum": 255}}]}
+        case dict():
+            return {key: as_read(value) for key, value in part.items()}
+        case list():
+            return list(map(as_read, part))
+    return part
+
+
+def read(url):
+    return httpx.get(url, headers=HEADERS, timeout=PATIENCE, trust_env=False).json()
+
+
 # The other functions of test-json sleep, allocate or trap on purpose.
 @pytest.mark.parametrize(("component", "paths", "count"), [(JSON, r"^/echo\.", 3), (TICKETS, "^/sell$", 1)], ids=["json", "tickets"])
 def test_schemathesis_finds_no_fault(component, paths, count, tmp_path, capsys):
     with document_of(component, tmp_path) as url:
-        command = [Path(sys.executable).with_name("schemathesis"), "run", url, "--header", f"Authorization: Bearer {TOKEN}", "--no-color"]
-        options = ["--include-path-regex", paths, "--seed", "2", "--max-examples", "400"]
+        (tmp_path / "openapi.json").write_text(json.dumps(as_read(read(url))))
+        command = [Path(sys.executable).with_name("schemathesis"), "run", "openapi.json", "--url", url.removesuffix("/openapi.json"), "--no-color"]
+        options = ["--header", f"Authorization: Bearer {TOKEN}", "--include-path-regex", paths, "--seed", "2", "--max-examples", "400"]
         # A busy machine is no fault of the API.
         options += ["--suppress-health-check", "too_slow", "--request-timeout", str(PATIENCE)]
         ended = subprocess.run([*command, *options], cwd=tmp_path, stdout=subprocess.PIPE, text=True, check=False)
@@ -45,7 +67,7 @@ def test_f32_ends_exactly_at_the_bounds_of_the_document(tmp_path):
     others = {"truth": True, "small": [0] * 6, "id": 0, "offset": 0, "ratio": 0, "letter": "a", "text": "", "data": "", "colour": "red"}
     others |= {"rights": [], "outcome": {"ok": ""}, "done": {"ok": None}}
     with document_of(JSON, tmp_path) as url, httpx.Client(headers=HEADERS, timeout=PATIENCE, trust_env=False) as client:
-        number = client.get(url).json()["components"]["schemas"]["ShapeInput"]["oneOf"][1]["properties"]["circle"]["anyOf"][0]
+        number = client.get(url).json()["components"]["schemas"]["F32"]["anyOf"][0]
         for bound in number["minimum"], number["maximum"]:
             for radius, status in (bound, 200), (math.nextafter(bound, 2 * bound), 400):
                 body = {"value": others | {"shapes": [{"circle": radius}]}}
@@ -94,14 +116,14 @@ def test_values_of_every_type_come_back_equal_and_fit_the_document(tmp_path, mon
     monkeypatch.chdir(tmp_path)
     seen = set()
     with document_of(JSON, tmp_path) as url:
-        operation = schemathesis.openapi.from_url(url, headers=HEADERS)["/echo.value"]["POST"]
+        served, operation = (schemathesis.openapi.from_dict(it)["/echo.value"]["POST"] for it in (read(url), as_read(read(url))))
 
         @settings(max_examples=500, derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
         @given(operation.as_strategy(generation_mode=schemathesis.GenerationMode.POSITIVE))
         def echo(case):
-            response = case.call(headers=HEADERS, timeout=PATIENCE)
+            response = case.call(base_url=url.removesuffix("/openapi.json"), headers=HEADERS, timeout=PATIENCE)
             assert response.status_code == 200, response.text
-            operation.validate_response(response)
+            served.validate_response(response)
             assert meaning(response.json()) == meaning(case.body["value"])
             seen.update(forms(case.body["value"]))
 

@@ -1,14 +1,17 @@
 //! The document that describes the API of a world.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde_json::{Value, json};
-use wit_bindgen_core::wit_parser::TypeDefKind;
 
-use self::schemas::{Direction, Schemas};
+use self::names::Names;
+use self::node::Node;
+pub(crate) use self::pitfalls::pitfalls;
+use self::schemas::{Operation, Schemas};
 use crate::world::{Function, World};
 
+mod names;
+mod node;
+mod pitfalls;
 mod schemas;
 
 /// The exports that JSON can call, and a sentence for each of the others.
@@ -28,70 +31,58 @@ pub(crate) fn callable(world: &World) -> (Vec<Function<'_>>, Vec<String>) {
 
 /// The end of a document, which all routes and responses share. As a tree it would take ten times the memory.
 #[derive(PartialEq)]
-pub(crate) struct Document(Bytes);
+pub(crate) struct Document {
+    end: Bytes,
+    /// A sentence for each type and function that has another name in generated clients.
+    pub(crate) renamed: Vec<String>,
+}
 
 impl Document {
     /// Describes these functions under these names. An error continues a sentence about the world.
     pub(crate) fn of<'a>(world: &World, functions: impl Iterator<Item = (&'a str, Function<'a>)>) -> Result<Self, String> {
-        let (mut schemas, mut paths) = (Schemas::new(world), BTreeMap::new());
-        for (name, function) in functions {
-            let (path, item) = (json!(format!("/{name}")), json!({ "post": operation(name, function, &mut schemas) }));
-            paths.insert(name, format!("{path}:{item}"));
-        }
-        let (own, package) = (&world.resolve.worlds[world.id], world.resolve.worlds[world.id].package);
-        let version = package.and_then(|it| world.resolve.packages[it].name.version.as_ref());
+        let mut functions: Vec<_> = functions.collect();
+        functions.sort_by_key(|(name, _)| *name);
+        let mut schemas = Schemas::new(world);
+        let problem = schemas.problem();
+        let operations: Vec<_> = functions.iter().map(|(name, function)| schemas.operation(name, function.wit)).collect();
+        let (schemas, names) = schemas.finish()?;
+        let paths = functions.iter().zip(operations).map(|((name, function), operation)| {
+            let post = post(operation, &problem, &names).described(function.wit.docs.contents.as_deref());
+            format!(r#"{}:{{"post":{}}}"#, json!(format!("/{name}")), post.text(&names))
+        });
+        let paths = paths.collect::<Vec<_>>().join(",");
+
+        let own = &world.resolve.worlds[world.id];
+        let version = own.package.and_then(|it| world.resolve.packages[it].name.version.as_ref());
         // The world of every built component is called `root`.
         let title = if own.name == "root" { "plugin" } else { &own.name };
         let info = json!({ "title": title, "version": version.map_or_else(|| "0.0.0".to_owned(), ToString::to_string) });
-        let components = json!({
-            "schemas": schemas.finish()?,
-            "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
-        });
-        let (info, paths) = (described(info, own.docs.contents.as_deref()), paths.into_values().collect::<Vec<_>>().join(","));
-        Ok(Self(format!(r#""info":{info},"paths":{{{paths}}},"components":{components}}}"#).into()))
+        let info = Node::from(info).described(own.docs.contents.as_deref());
+        let components =
+            Node::of("schemas", schemas).with("securitySchemes", json!({ "token": { "type": "http", "scheme": "bearer" } }));
+        let end = format!(r#""info":{},"paths":{{{paths}}},"components":{}}}"#, info.text(&names), components.text(&names));
+        Ok(Self { end: end.into(), renamed: names.notes })
     }
 
     /// The two parts of the document for a route at this path, with these requirements of security.
     pub(crate) fn for_route(&self, path: &str, security: &Value) -> [Bytes; 2] {
         let start = format!(r#"{{"openapi":"3.1.0","servers":{},"security":{security},"#, json!([{ "url": path }]));
-        [start.into(), self.0.clone()]
+        [start.into(), self.end.clone()]
     }
 }
 
-fn operation(name: &str, function: Function<'_>, schemas: &mut Schemas<'_>) -> Value {
-    let parameters = function.wit.params.iter().map(|it| (it.name.as_str(), it.ty, None));
-    let (arguments, mut result) =
-        (schemas.object(parameters, Direction::Request), schemas.payload(function.wit.result, Direction::Response));
-    // Generators name a class after its operation and its title, as in `SellOk`. Two results in one record would get the same names.
-    if let Some(TypeDefKind::Result(_)) = function.wit.result.and_then(|ty| function.world.kind(ty)) {
-        for (case, title) in result["oneOf"].as_array_mut().into_iter().flatten().zip(["ok", "err"]) {
-            case["title"] = title.into();
-        }
+fn post(Operation { id, arguments, result }: Operation, problem: &Node, names: &Names) -> Node {
+    let content = |media_type: &str, schema: Node| Node::of("content", Node::of(media_type, Node::of("schema", schema)));
+    let mut responses = Node::of("200", content("application/json", result).described(Some("The result.")));
+    for status in ["400", "401", "403", "404", "408", "413", "415", "429", "500", "503", "504"] {
+        let description = match status {
+            "429" | "503" => "The call was refused. A retry is safe.",
+            "500" => "The plugin has trapped, or was stopped.",
+            "504" => "The call took too long. It may have had effects.",
+            _ => "The request is wrong. The plugin has not run.",
+        };
+        responses = responses.with(status, content("application/problem+json", problem.clone()).described(Some(description)));
     }
-    let problem = |description: &str| {
-        let content = json!({ "application/problem+json": { "schema": schemas::reference(schemas::PROBLEM) } });
-        json!({ "description": description, "content": content })
-    };
-    let (bad_request, refused) =
-        (problem("The request is wrong. The plugin has not run."), problem("The call was refused. A retry is safe."));
-    let mut responses = json!({
-        "200": { "description": "The result.", "content": { "application/json": { "schema": result } } },
-        "429": refused,
-        "500": problem("The plugin has trapped, or was stopped."),
-        "503": refused,
-        "504": problem("The call took too long. It may have had effects."),
-    });
-    for status in ["400", "401", "403", "404", "408", "413", "415"] {
-        responses[status] = bad_request.clone();
-    }
-    let body = json!({ "required": true, "content": { "application/json": { "schema": arguments } } });
-    described(json!({ "operationId": name, "requestBody": body, "responses": responses }), function.wit.docs.contents.as_deref())
-}
-
-/// Adds the comment of the WIT, if there is one.
-fn described(mut object: Value, comment: Option<&str>) -> Value {
-    if let Some(comment) = comment {
-        object["description"] = comment.trim().into();
-    }
-    object
+    let body = content("application/json", arguments).with("required", json!(true));
+    Node::of("operationId", json!(names[id])).with("requestBody", body).with("responses", responses)
 }

@@ -30,6 +30,7 @@ mod lock_waits;
 mod long_waits;
 mod metrics;
 mod new;
+mod openapi;
 mod owners;
 mod portable;
 mod protobuf;
