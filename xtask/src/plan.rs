@@ -38,7 +38,7 @@ pub(crate) enum Check {
     TypescriptPackages,
     /// The connector example in each language, with two processes on a cluster.
     Connector,
-    /// Plugins over HTTP: generated clients with two processes on a cluster, Schemathesis, and the plugin of each template.
+    /// Plugins over HTTP: generated clients in four languages, two processes on a cluster, Schemathesis, and the plugin of each template.
     Sidecar,
     /// All single faults of the search, and more pairs.
     FullSearch,
@@ -110,6 +110,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["guest-sdk/typescript/", "cli/templates/typescript/"], &[TypescriptComponents, ThreeLanguages, PackedPackages]),
         (&["examples/connector/", "guest-sdk/", "cli/templates/", "cli/src/new/", "host/src/runtime/http/"], &[Connector]),
         (&["examples/sidecar/", "tests/sidecar/", "examples/plugins/tickets/", "tests/guests/json/", "tests/src/"], &[Sidecar]),
+        (&["tests/guests/extremes/"], &[Sidecar]),
         (&["host/src/runtime/", "host/src/config/", "cli/src/", "cli/templates/", "guest-sdk/"], &[Sidecar]),
         (&["cli/templates/c/"], &[CComponents]),
         (&["tests/requests/", "guest-sdk/", "host/src/runtime/http/"], &[Requests]),

@@ -1,6 +1,6 @@
 //! Programs of the system that the tests drive, installed by the system's package manager where that is allowed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use xshell::cmd;
@@ -80,6 +80,13 @@ const CURL: Program = Program {
     packages: &[("apt-get", "curl"), ("dnf", "curl"), ("apk", "curl"), ("brew", "curl"), ("pacman", "curl"), ("zypper", "curl")],
 };
 
+const JAVA: Program = Program {
+    name: "javac",
+    probe: &["javac", "--version"],
+    why: "clients for Java are generated and compiled",
+    packages: &[("apt-get", "default-jdk-headless")],
+};
+
 const QEMU: Program = Program {
     name: "qemu-aarch64",
     probe: &["qemu-aarch64", "--version"],
@@ -138,6 +145,11 @@ pub(crate) fn ensure_venv(steps: &Steps) -> Result<()> {
     VENV.ensure(steps)
 }
 
+/// Installs a JDK if it is missing.
+pub(crate) fn ensure_java(steps: &Steps) -> Result<()> {
+    JAVA.ensure(steps)
+}
+
 /// Installs redis-server if it is missing.
 pub(crate) fn ensure_redis(steps: &Steps) -> Result<()> {
     REDIS.ensure(steps)
@@ -172,7 +184,7 @@ pub(crate) fn ensure_all(steps: &Steps) -> Result<()> {
 impl Unpacked {
     /// The program, from the `PATH` or unpacked. `None` if it is missing on a system without Debian's packages.
     pub(crate) fn get(&self, steps: &Steps) -> Result<Option<PathBuf>> {
-        let (shell, folder) = (steps.shell(), steps.target().join(self.name));
+        let folder = steps.target().join(self.name);
         let unpacked = folder.join(self.folder).join(self.name);
         if steps.works(self.name, &[self.version_option]) {
             return Ok(Some(self.name.into()));
@@ -181,24 +193,48 @@ impl Unpacked {
             return Ok(Some(unpacked));
         }
         for &package in self.packages {
-            let Some(install) = Install::with(steps, "apt-get", package) else { return Ok(None) };
-            shell.remove_path(&folder)?;
-            let _there = shell.push_dir(shell.create_dir(&folder)?);
-            let download = || cmd!(shell, "apt-get download {package}").run();
-            if download().is_err() {
-                if install.allowed {
-                    Install { update: None, command: vec!["apt-get", "update"], ..install }.run(steps)?;
-                }
-                download().with_context(|| format!("could not download {package}: run `sudo apt-get update`"))?;
+            if !extract(steps, &folder, &[package])? {
+                return Ok(None);
             }
-            let downloaded = shell.read_dir(&folder)?;
-            cmd!(shell, "dpkg --extract {downloaded...} .").run()?;
             if unpacked.exists() {
                 return Ok(Some(unpacked));
             }
         }
         bail!("{} is not in the package {}: put it on the PATH", self.name, self.packages.join(" or "))
     }
+}
+
+/// The folder of this name in the target directory, with the files of these packages. `None` on a system without Debian's packages.
+pub(crate) fn unpack(steps: &Steps, name: &str, packages: &[&'static str]) -> Result<Option<PathBuf>> {
+    let (shell, folder) = (steps.shell(), steps.target().join(name));
+    // Written last: without it, an interrupted download is repeated.
+    let (done, list) = (folder.join("packages"), packages.join("\n"));
+    if shell.read_file(&done).ok().as_ref() != Some(&list) {
+        if !extract(steps, &folder, packages)? {
+            return Ok(None);
+        }
+        shell.write_file(done, list)?;
+    }
+    Ok(Some(folder))
+}
+
+/// Replaces the folder with the files of these packages. Returns whether the system has Debian's packages.
+fn extract(steps: &Steps, folder: &Path, packages: &[&'static str]) -> Result<bool> {
+    let Some(install) = packages.first().and_then(|package| Install::with(steps, "apt-get", package)) else { return Ok(false) };
+    let shell = steps.shell();
+    shell.remove_path(folder)?;
+    let _there = shell.push_dir(shell.create_dir(folder)?);
+    let download = || cmd!(shell, "apt-get download {packages...}").run();
+    if download().is_err() {
+        if install.allowed {
+            Install { update: None, command: vec!["apt-get", "update"], ..install }.run(steps)?;
+        }
+        download().with_context(|| format!("could not download {}: run `sudo apt-get update`", packages.join(", ")))?;
+    }
+    for package in shell.read_dir(folder)? {
+        cmd!(shell, "dpkg --extract {package} .").run()?;
+    }
+    Ok(true)
 }
 
 impl Program {
