@@ -73,6 +73,8 @@ pub mod glob;
 pub mod guest;
 #[cfg(feature = "http-cache")]
 pub mod http_cache;
+#[doc(hidden)]
+pub mod json_forms;
 pub mod lock;
 #[doc(hidden)]
 pub mod names;

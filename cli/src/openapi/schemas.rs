@@ -1,10 +1,11 @@
 //! The JSON schemas of WIT types, in forms that generators get right.
 //!
-//! A type has one schema for requests and responses: the form that the library writes. The library also reads numbers for integers of
-//! 64 bits and for bytes. The schemas leave those out, because no integer of Go or Java has all of `u64`.
+//! A type has one schema for requests and responses: the form that the library writes, by the rules of [`json_forms`]. The library also
+//! reads numbers for integers of 64 bits and for bytes. The schemas leave those out, because no integer of Go or Java has all of `u64`.
 
 use std::collections::HashMap;
 
+use bellwether::json_forms::{self, ERR, Integer, NOT_FINITE, OK, SOME};
 use serde_json::{Value, json};
 use wit_bindgen_core::wit_parser::{Function, Type, TypeDefKind as Kind, TypeId};
 
@@ -14,9 +15,6 @@ use crate::world::World;
 
 /// A small component can use one type many times in the next, so the number of schemas has a limit.
 const MAX_SCHEMAS: usize = 50_000;
-
-/// V8 needs stack for each turn of a loop that has another loop in it, such as `{4}`.
-const BASE64: &str = "^(?:[A-Za-z0-9+/][A-Za-z0-9+/][A-Za-z0-9+/][A-Za-z0-9+/])*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$";
 
 /// The schemas of a function.
 pub(super) struct Operation {
@@ -143,21 +141,16 @@ impl<'a> Schemas<'a> {
         match ty {
             _ if self.count > MAX_SCHEMAS => json!({}).into(),
             Type::Bool => json!({ "type": "boolean" }).into(),
-            Type::S8 => integer(i8::MIN.into(), i8::MAX.into()),
-            Type::U8 => integer(0, u8::MAX.into()),
-            Type::S16 => integer(i16::MIN.into(), i16::MAX.into()),
-            Type::U16 => integer(0, u16::MAX.into()),
-            Type::S32 => integer(i32::MIN.into(), i32::MAX.into()),
-            Type::U32 => integer(0, u32::MAX.into()),
-            Type::S64 => large_integer("int64", i64::MIN, i64::MAX.cast_unsigned()),
-            Type::U64 => large_integer("uint64", 0, u64::MAX),
-            // The bounds are the shortest form of the largest value.
-            Type::F32 => self.float(
-                "F32",
-                json!({ "type": "number", "format": "float", "minimum": -3.402_823_5e38, "maximum": 3.402_823_5e38 }),
-            ),
-            // OpenAPI Generator would crash at the bounds, because their distance is infinite.
-            Type::F64 => self.float("F64", json!({ "type": "number", "format": "double" })),
+            Type::S8 => Integer::S8.schema().into(),
+            Type::U8 => Integer::U8.schema().into(),
+            Type::S16 => Integer::S16.schema().into(),
+            Type::U16 => Integer::U16.schema().into(),
+            Type::S32 => Integer::S32.schema().into(),
+            Type::U32 => Integer::U32.schema().into(),
+            Type::S64 => Integer::S64.schema().into(),
+            Type::U64 => Integer::U64.schema().into(),
+            Type::F32 => self.float("F32", json_forms::f32_schema()),
+            Type::F64 => self.float("F64", json_forms::f64_schema()),
             Type::Char => json!({ "type": "string", "minLength": 1, "maxLength": 1 }).into(),
             Type::String | Type::ErrorContext => json!({ "type": "string" }).into(),
             Type::Id(id) => self.of_definition(id, place),
@@ -166,7 +159,7 @@ impl<'a> Schemas<'a> {
 
     fn float(&mut self, name: &'static str, number: Value) -> Node {
         // Without these names, `inf` and `-inf` would be the same constant.
-        let texts = json!({ "type": "string", "enum": ["nan", "inf", "-inf"], "x-enum-varnames": ["NAN", "INFINITY", "NEGATIVE_INFINITY"] });
+        let texts = json!({ "type": "string", "enum": NOT_FINITE, "x-enum-varnames": ["NAN", "INFINITY", "NEGATIVE_INFINITY"] });
         let not_finite = self.own("NotFinite", texts.into());
         self.own(name, Node::of("anyOf", vec![number.into(), not_finite]))
     }
@@ -184,9 +177,7 @@ impl<'a> Schemas<'a> {
                 return self.define(name, schema.described(definition.docs.contents.as_deref()));
             }
             Kind::Type(original) => self.of(*original, place),
-            Kind::List(_) if is_bytes(world, Type::Id(id)) => {
-                text(json!({ "type": "string", "contentEncoding": "base64" }), BASE64)
-            }
+            Kind::List(_) if is_bytes(world, Type::Id(id)) => json_forms::bytes_schema().into(),
             Kind::List(item) => Node::of("type", json!("array")).with("items", self.of(*item, place)),
             Kind::Tuple(tuple) => {
                 let items: Vec<_> =
@@ -196,7 +187,7 @@ impl<'a> Schemas<'a> {
             }
             Kind::Option(inner) => {
                 let some = if is_option(world, *inner) {
-                    let cases = [Case { name: "some", payload: Payload::Value(*inner), comment: None }];
+                    let cases = [Case { name: SOME, payload: Payload::Value(*inner), comment: None }];
                     self.union_or_only_case(&cases, place)
                 } else {
                     self.of(*inner, place)
@@ -292,7 +283,7 @@ fn is_bytes(world: &World, ty: Type) -> bool {
 }
 
 fn outcomes(ok: Option<Type>, err: Option<Type>) -> [Case<'static>; 2] {
-    [("ok", ok), ("err", err)].map(|(name, ty)| Case { name, payload: ty.map_or(Payload::Null, Payload::Value), comment: None })
+    [(OK, ok), (ERR, err)].map(|(name, ty)| Case { name, payload: ty.map_or(Payload::Null, Payload::Value), comment: None })
 }
 
 fn closed_object(properties: Node, required: &[&str]) -> Node {
@@ -307,31 +298,4 @@ fn one_of<'n>(names: impl Iterator<Item = &'n str>) -> Node {
 /// Stands in for a value that the WIT does not have. Go and Java have no type for `null` alone, and no enum of it.
 fn null() -> Node {
     json!({ "type": ["boolean", "null"], "const": null }).into()
-}
-
-/// Without a format, Go and Java take 32 bits with a sign.
-fn integer(min: i64, max: i64) -> Node {
-    let format = if i32::try_from(max).is_ok() { "int32" } else { "int64" };
-    json!({ "type": "integer", "format": format, "minimum": min, "maximum": max }).into()
-}
-
-/// A client in Go would check a pattern outside `allOf`, and refuse every optional string that has one.
-fn text(schema: Value, pattern: &str) -> Node {
-    Node::from(schema).with("allOf", json!([{ "pattern": pattern }]))
-}
-
-fn large_integer(format: &str, min: i64, max: u64) -> Node {
-    let negative = if min < 0 { format!("|-(?:{})", from_1_to(min.unsigned_abs())) } else { String::new() };
-    text(json!({ "type": "string", "format": format }), &format!("^(?:0|{}{negative})$", from_1_to(max)))
-}
-
-/// A regular expression for these numbers: those with fewer digits, those with a lower digit at some place, and `max`.
-fn from_1_to(max: u64) -> String {
-    let max = max.to_string();
-    let lower = max.bytes().enumerate().filter_map(|(at, digit)| {
-        let least = if at == 0 { b'1' } else { b'0' };
-        (digit > least)
-            .then(|| format!("{}[{}-{}][0-9]{{{}}}", &max[..at], char::from(least), char::from(digit - 1), max.len() - at - 1))
-    });
-    [format!("[1-9][0-9]{{0,{}}}", max.len() - 2)].into_iter().chain(lower).chain([max.clone()]).collect::<Vec<_>>().join("|")
 }

@@ -1,5 +1,7 @@
 //! The arguments of a plugin as a client sends them.
 
+use bellwether::json_forms;
+
 use self::reader::{Argument, Parameters};
 use self::types::ValueType as T;
 use self::values::{Large, as_value};

@@ -3,6 +3,8 @@
 use wasmtime::component::__internal::wasmtime_environ::component::{MAX_FLAT_PARAMS, VariantInfo};
 use wasmtime::component::__internal::{CanonicalAbiInfo, ComponentTypes, InterfaceType};
 
+use super::json_forms::{ERR, OK, SOME};
+
 /// The most core values that a function takes. More are passed in memory.
 pub(super) const SLOTS: usize = MAX_FLAT_PARAMS;
 
@@ -59,8 +61,8 @@ pub(super) fn case(types: &ComponentTypes, ty: InterfaceType, at: usize) -> Opti
     match ty {
         InterfaceType::Variant(ty) => types[ty].cases.get_index(at).map(|(name, payload)| (name.as_str(), *payload)),
         InterfaceType::Enum(ty) => (at < types[ty].names.len()).then(|| (types[ty].names[at].as_str(), None)),
-        InterfaceType::Option(ty) => [("none", None), ("some", Some(types[ty].ty))].get(at).copied(),
-        InterfaceType::Result(ty) => [("ok", types[ty].ok), ("err", types[ty].err)].get(at).copied(),
+        InterfaceType::Option(ty) => [("none", None), (SOME, Some(types[ty].ty))].get(at).copied(),
+        InterfaceType::Result(ty) => [(OK, types[ty].ok), (ERR, types[ty].err)].get(at).copied(),
         _ => None,
     }
 }

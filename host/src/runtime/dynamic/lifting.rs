@@ -16,6 +16,7 @@ use wasmtime::component::{ComponentNamedList, ComponentType, Lift};
 use wasmtime::{Result, ValRaw, bail, ensure, format_err};
 
 use super::allowance::CountedJson;
+use super::json_forms::Integer;
 use super::layout::{self, Place, SLOTS};
 use super::writer::Float;
 
@@ -140,14 +141,14 @@ impl Guest<'_> {
     fn scalar(&self, bits: u64, ty: InterfaceType, json: &mut CountedJson) -> Result<()> {
         match ty {
             InterfaceType::Bool => put(json, &(bits != 0)),
-            InterfaceType::U8 => put(json, &(bits as u8)),
-            InterfaceType::S8 => put(json, &(bits as i8)),
-            InterfaceType::U16 => put(json, &(bits as u16)),
-            InterfaceType::S16 => put(json, &(bits as i16)),
-            InterfaceType::U32 => put(json, &(bits as u32)),
-            InterfaceType::S32 => put(json, &(bits as i32)),
-            InterfaceType::U64 => Ok(write!(json, "\"{bits}\"")?),
-            InterfaceType::S64 => Ok(write!(json, "\"{}\"", bits.cast_signed())?),
+            InterfaceType::U8 => put(json, &Integer::U8.written(bits as u8)),
+            InterfaceType::S8 => put(json, &Integer::S8.written(bits as i8)),
+            InterfaceType::U16 => put(json, &Integer::U16.written(bits as u16)),
+            InterfaceType::S16 => put(json, &Integer::S16.written(bits as i16)),
+            InterfaceType::U32 => put(json, &Integer::U32.written(bits as u32)),
+            InterfaceType::S32 => put(json, &Integer::S32.written(bits as i32)),
+            InterfaceType::U64 => put(json, &Integer::U64.written(bits)),
+            InterfaceType::S64 => put(json, &Integer::S64.written(bits.cast_signed())),
             InterfaceType::Float32 => put(json, &Float(f32::from_bits(bits as u32))),
             InterfaceType::Float64 => put(json, &Float(f64::from_bits(bits))),
             InterfaceType::Char => put(json, &char::try_from(bits as u32)?),

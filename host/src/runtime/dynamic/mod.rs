@@ -19,6 +19,7 @@ use super::call::ranking::Origin;
 use super::cpu::route::Route;
 use super::loaded::Loaded;
 use super::{GuestError, Host, Plugin, PluginWorld};
+use crate::json_forms;
 
 mod allowance;
 mod exports;

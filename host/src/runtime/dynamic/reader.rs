@@ -12,6 +12,7 @@ use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::json_forms::{ERR, Integer, MAX_F32, NOT_FINITE, OK, SOME};
 use super::types::{Labels, ValueType};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, PAD.with_decode_allow_trailing_bits(true));
@@ -19,17 +20,14 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, PAD.with_decode_al
 /// From here on, a number with a fraction or an exponent may have lost digits.
 const INEXACT: f64 = 9_007_199_254_740_992.0;
 
-/// The largest `f32` as JSON writes it.
-const MAX_F32: f64 = 3.402_823_5e38;
-
 /// The most characters of a client's text in an error.
 const QUOTED: usize = 64;
 
 /// What each value counts for besides its text or its bytes: its place, and what the allocator adds to its content.
 pub(super) const VALUE_BYTES: usize = size_of::<Argument>() + 16;
 
-static RESULT: LazyLock<Labels> = LazyLock::new(|| ["ok", "err"].into_iter().collect());
-static OPTION: LazyLock<Labels> = LazyLock::new(|| ["some"].into_iter().collect());
+static RESULT: LazyLock<Labels> = LazyLock::new(|| [OK, ERR].into_iter().collect());
+static OPTION: LazyLock<Labels> = LazyLock::new(|| [SOME].into_iter().collect());
 
 /// The parameters of a function.
 #[derive(Clone, Copy)]
@@ -210,12 +208,10 @@ impl<'de> DeserializeSeed<'de> for Value<'_, '_> {
     type Value = Argument;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Argument, D::Error> {
-        use ValueType::{S8, S16, S32, S64, U8, U16, U32, U64};
-
         match self.0 {
             ValueType::Option(_) => json.deserialize_option(self),
             // The parser would round a fraction before a visitor sees it.
-            S8 | U8 | S16 | U16 | S32 | U32 | S64 | U64 => self.whole_number(<&RawValue>::deserialize(json)?.get()),
+            ty if ty.integer().is_some() => self.whole_number(<&RawValue>::deserialize(json)?.get()),
             _ => json.deserialize_any(self),
         }
     }
@@ -231,7 +227,7 @@ impl Value<'_, '_> {
     fn whole_number<E: Error>(self, json: &str) -> Result<Argument, E> {
         let number = if !json.starts_with('"') {
             json.parse().ok().or_else(|| without_fraction(json))
-        } else if matches!(self.0, ValueType::S64 | ValueType::U64) {
+        } else if self.0.integer().is_some_and(Integer::is_string) {
             let text = serde_json::from_str::<String>(json).unwrap_or_default();
             text.parse().ok().filter(|number: &i128| number.to_string() == text)
         } else {
@@ -318,7 +314,7 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Argument, E> {
-        let is_special = matches!(text, "nan" | "inf" | "-inf");
+        let is_special = NOT_FINITE.contains(&text);
         let value = match self.0 {
             ValueType::String => self.1.take(text.len()).map(|()| Some(Argument::Text(text.into())))?,
             ValueType::Char => text.parse::<char>().ok().map(|letter| Argument::Bits(letter.into())),
@@ -392,36 +388,27 @@ fn without_fraction(json: &str) -> Option<i128> {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a float has the nearest value")]
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a core value has the low bits of a number")]
 fn integer(ty: &ValueType, number: i128) -> Option<Argument> {
-    let signed = |number: i32| Argument::Bits(number.cast_unsigned().into());
     match ty {
-        ValueType::S8 => i8::try_from(number).ok().map(|number| signed(number.into())),
-        ValueType::U8 => u8::try_from(number).ok().map(|number| Argument::Bits(number.into())),
-        ValueType::S16 => i16::try_from(number).ok().map(|number| signed(number.into())),
-        ValueType::U16 => u16::try_from(number).ok().map(|number| Argument::Bits(number.into())),
-        ValueType::S32 => i32::try_from(number).ok().map(signed),
-        ValueType::U32 => u32::try_from(number).ok().map(|number| Argument::Bits(number.into())),
-        ValueType::S64 => i64::try_from(number).ok().map(|number| Argument::Bits(number.cast_unsigned())),
-        ValueType::U64 => u64::try_from(number).ok().map(Argument::Bits),
         ValueType::F32 => Some((number as f32).into()),
         ValueType::F64 => Some((number as f64).into()),
-        _ => None,
+        _ if !ty.integer()?.has(number) => None,
+        ValueType::S64 | ValueType::U64 => Some(Argument::Bits(number as u64)),
+        _ => Some(Argument::Bits((number as u32).into())),
     }
 }
 
 /// The forms of a type, for errors.
 fn expected(ty: &ValueType) -> String {
-    let whole = |min: i128, max: i128| format!("a whole number from {min} to {max}");
+    use ValueType::{S8, S16, S32, S64, U8, U16, U32, U64};
+
+    let whole = |it: Integer| {
+        format!("{}a whole number from {} to {}", if it.is_string() { "a string with " } else { "" }, it.min, it.max)
+    };
     match ty {
         ValueType::Bool => "true or false".to_owned(),
-        ValueType::S8 => whole(i8::MIN.into(), i8::MAX.into()),
-        ValueType::U8 => whole(0, u8::MAX.into()),
-        ValueType::S16 => whole(i16::MIN.into(), i16::MAX.into()),
-        ValueType::U16 => whole(0, u16::MAX.into()),
-        ValueType::S32 => whole(i32::MIN.into(), i32::MAX.into()),
-        ValueType::U32 => whole(0, u32::MAX.into()),
-        ValueType::S64 => format!("a string with {}", whole(i64::MIN.into(), i64::MAX.into())),
-        ValueType::U64 => format!("a string with {}", whole(0, u64::MAX.into())),
+        S8 | U8 | S16 | U16 | S32 | U32 | S64 | U64 => ty.integer().map(whole).unwrap_or_default(),
         ValueType::F32 => r#"a number that fits 32 bits, or "nan", "inf" or "-inf""#.to_owned(),
         ValueType::F64 => r#"a number, or "nan", "inf" or "-inf""#.to_owned(),
         ValueType::Char => "a string of one character".to_owned(),

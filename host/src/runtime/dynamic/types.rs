@@ -4,6 +4,8 @@ use std::ops::Deref;
 
 use wasmtime::component::Type;
 
+use super::json_forms::Integer;
+
 /// The most bytes of the types of one build.
 pub(super) const MAX_BYTES: usize = 16 << 20;
 
@@ -79,6 +81,20 @@ impl ValueType {
             Self::Option(inner) => 1 + inner.slots(),
             _ => 1,
         }
+    }
+
+    pub(super) fn integer(&self) -> Option<Integer> {
+        Some(match self {
+            Self::S8 => Integer::S8,
+            Self::U8 => Integer::U8,
+            Self::S16 => Integer::S16,
+            Self::U16 => Integer::U16,
+            Self::S32 => Integer::S32,
+            Self::U32 => Integer::U32,
+            Self::S64 => Integer::S64,
+            Self::U64 => Integer::U64,
+            _ => return None,
+        })
     }
 }
 

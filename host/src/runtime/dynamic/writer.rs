@@ -3,15 +3,20 @@
 use serde::ser::{Error as _, Serialize, Serializer};
 use wasmtime::component::Val;
 
+use super::json_forms::{self, ERR, OK, SOME};
+
 /// A value, or `null` for none. Integers of 64 bits and bytes are numbers.
 pub(super) struct Json<'a>(pub(super) Option<&'a Val>);
 
 /// A number, or one of the strings `nan`, `inf` and `-inf`.
 pub(super) struct Float<F>(pub(super) F);
 
-impl<F: Serialize + ToString + Into<f64> + Copy> Serialize for Float<F> {
+impl<F: Serialize + Into<f64> + Copy> Serialize for Float<F> {
     fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {
-        if self.0.into().is_finite() { self.0.serialize(json) } else { json.serialize_str(&self.0.to_string().to_lowercase()) }
+        match json_forms::not_finite(self.0.into()) {
+            Some(text) => json.serialize_str(text),
+            None => self.0.serialize(json),
+        }
     }
 }
 
@@ -44,10 +49,10 @@ impl Serialize for Json<'_> {
             Val::List(items) | Val::Tuple(items) => json.collect_seq(items.iter().map(|item| Self(Some(item)))),
             Val::Record(fields) => json.collect_map(fields.iter().map(|(name, field)| (name, Self(Some(field))))),
             Val::Variant(case, Some(payload)) => json.collect_map([(case, Self(Some(payload)))]),
-            Val::Option(Some(inner)) if matches!(**inner, Val::Option(_)) => json.collect_map([("some", Self(Some(inner)))]),
+            Val::Option(Some(inner)) if matches!(**inner, Val::Option(_)) => json.collect_map([(SOME, Self(Some(inner)))]),
             Val::Option(inner) => Self(inner.as_deref()).serialize(json),
-            Val::Result(Ok(payload)) => json.collect_map([("ok", Self(payload.as_deref()))]),
-            Val::Result(Err(payload)) => json.collect_map([("err", Self(payload.as_deref()))]),
+            Val::Result(Ok(payload)) => json.collect_map([(OK, Self(payload.as_deref()))]),
+            Val::Result(Err(payload)) => json.collect_map([(ERR, Self(payload.as_deref()))]),
             // A result may or may not have a resource.
             _ => json.serialize_str("<resource>"),
         }
