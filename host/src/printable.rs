@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
+
 /// The most characters of a guest's text in an error.
 pub const MAX_TEXT: usize = 2_000;
 
@@ -12,10 +14,7 @@ pub fn is_hidden(character: char) -> bool {
     if character.is_ascii() {
         return character.is_ascii_control();
     }
-    // After a letter, the standard library leaves the marks of scripts such as Devanagari as they are.
-    let mut pair = *b"aaaaa";
-    character.encode_utf8(&mut pair[1..]);
-    str::from_utf8(&pair[..=character.len_utf8()]).is_ok_and(|pair| pair.escape_debug().nth(2).is_some())
+    matches!(character.general_category_group(), GeneralCategoryGroup::Other | GeneralCategoryGroup::Separator)
 }
 
 /// A text for one line: its hidden characters are escaped.
@@ -82,8 +81,17 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
 #[cfg(feature = "component")]
 #[must_use]
 pub fn backtrace(stack: &wasmtime::WasmBacktrace) -> String {
-    let names = stack.frames().iter().flat_map(|frame| [frame.module().name(), frame.func_name()]).flatten();
-    let text = names.filter(|name| name.contains('\n')).fold(stack.to_string(), |text, name| text.replace(name, &line(name)));
+    let mut text = stack.to_string();
+    for frame in stack.frames() {
+        let functions = frame.symbols().iter().map(wasmtime::FrameSymbol::name).chain([frame.func_name()]).flatten();
+        // Wasmtime prints the hash of each crate in a function of Rust, which hides the function's name.
+        for function in functions.filter_map(|name| rustc_demangle::try_demangle(name).ok()) {
+            text = text.replace(&function.to_string(), &format!("{function:#}"));
+        }
+        for name in [frame.module().name(), frame.func_name()].into_iter().flatten().filter(|name| name.contains('\n')) {
+            text = text.replace(name, &line(name));
+        }
+    }
     text.split('\n').map(|frame| short_line(frame, MAX_TEXT)).collect::<Vec<_>>().join("\n")
 }
 

@@ -51,7 +51,7 @@ fn check_finds_where_two_builds_of_a_schema_disagree() {
         ("swapped-fields", "", ORDER, "`.count` is changed: 0 is read as 1"),
         ("moved-variant", "panics", ORDER, r#""Shipped" is read as "Refunded""#),
         ("swapped-in-a-variant", "transfer", ORDER, "`.payment.Bank."),
-        ("narrower-number", "", ORDER, "varint"),
+        ("narrower-number", "", ORDER, "BadVarint"),
         ("prost-renumbered", "prost", PARCEL, r#""SHIPPED" is read as "LOST""#),
     ] {
         let report = against(new, old, value);

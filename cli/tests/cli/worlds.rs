@@ -41,7 +41,7 @@ fn world_shows_what_a_plugin_lacks() {
     let checked = check("example-tickets", &SHOP.replace("u32, string>;", "u64, string>; export refund: func(ticket: u32);"));
     assert_eq!(checked.status, 1, "{checked:?}");
     for expected in [
-        "It exports `sell` with another type:\n  world   sell: func(show: string) -> result<u64, string>\n  plugin  sell: func(show: string) -> result<u32, string>\n",
+        "It exports `sell` with another type (`ok` of the result is `u64` in the world, and `u32` in the plugin):\n  world   sell: func(show: string) -> result<u64, string>\n  plugin  sell: func(show: string) -> result<u32, string>\n",
         "It lacks the export `refund`:\n  world   refund: func(ticket: u32)\n  plugin  nothing\n",
     ] {
         assert!(checked.stdout.contains(expected), "{expected} in {}", checked.stdout);

@@ -9,7 +9,7 @@ use super::VERSION;
 use super::file::File;
 
 /// The settings that a table of `[guests]` can have and `[guest]` cannot. One type parses both.
-const OF_NAMED_GUESTS: [&str; 7] = ["component", "sha256", "prefix", "shared_prefix", "token", "world", "world_name"];
+const OF_NAMED_GUESTS: [&str; 8] = ["component", "sha256", "tenant", "prefix", "shared_prefix", "token", "world", "world_name"];
 
 /// The schema, in the draft that most editors for TOML read.
 pub(super) fn schema() -> Value {

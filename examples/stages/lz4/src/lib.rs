@@ -21,7 +21,8 @@ impl Compressor for Lz4 {
     }
 
     fn decompress(bytes: Vec<u8>, max_size: u64) -> Result<Vec<u8>, String> {
-        let (size, block) = block::uncompressed_size(&bytes).map_err(|_| "there is no size before the LZ4 block".to_owned())?;
+        let (size, block) = bytes.split_first_chunk().ok_or("there is no size before the LZ4 block")?;
+        let size = u32::from_le_bytes(*size) as usize;
         // Checked before memory is allocated, because the size may come from an attacker.
         if size as u64 > max_size {
             return Err(format!("the size of {size} bytes is over the limit of {max_size}"));

@@ -88,7 +88,7 @@ async fn guest_that_ends_releases_its_locks() {
         assert_eq!(ran.stdout, "held\n");
         match end {
             "return" => assert_eq!(ran.end.unwrap().code(), 0),
-            "exit" => assert_eq!(ran.end.unwrap().code(), 1),
+            "exit" => assert_eq!(ran.end.unwrap().code(), 7),
             _ => assert!(matches!(ran.end, Err(GuestError::Trapped { .. }))),
         }
         runtime.wait_idle().await;

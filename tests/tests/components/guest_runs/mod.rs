@@ -99,7 +99,7 @@ async fn guest_gets_its_arguments_environment_and_streams() {
 async fn guest_ends_with_its_own_status() {
     let (_runtime, guest) = probe().await;
     assert_eq!(run(&guest, "exit 0").await.end.unwrap().code(), 0);
-    assert_eq!(run(&guest, "exit 7").await.end.unwrap().code(), 1, "the standard library replaces any other status by 1");
+    assert_eq!(run(&guest, "exit 7").await.end.unwrap().code(), 7);
     assert_eq!(run(&guest, "exit-with-code 42").await.end.unwrap().code(), 42);
     let failed = run(&guest, "fail").await.end.unwrap();
     assert!(!failed.success());

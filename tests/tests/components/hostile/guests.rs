@@ -57,7 +57,7 @@ const KINDS: [(&str, &str, End); 18] = [
     ("panic", "panic", End::Trap("unreachable")),
     ("trap", "trap", End::Trap("unreachable")),
     ("trap in a call", "trap-in-a-call", End::Trap("unreachable")),
-    ("exit in a call", "exit-in-a-call", End::Itself(1, "")),
+    ("exit in a call", "exit-in-a-call", End::Itself(7, "")),
     ("names of others", "names", End::Itself(0, "refused")),
     ("1,000 locks, then a loop", "hold 1000 loop", End::Deadline),
 ];
