@@ -29,7 +29,7 @@ fn main() -> io::Result<()> {
     let (package, out) = (folder("CARGO_MANIFEST_DIR")?, folder("OUT_DIR")?);
     let checkout = package.parent().and_then(Path::file_name).unwrap_or_default();
     println!("cargo::rustc-env=CHECKOUT_NAME={}", checkout.display());
-    let commit = commit(&package).map(|commit| format!(" ({commit:.8})")).unwrap_or_default();
+    let commit = commit(&package).map_or_default(|commit| format!(" ({commit:.8})"));
     println!("cargo::rustc-env=VERSION_AND_COMMIT={}{commit}", env!("CARGO_PKG_VERSION"));
     let mut code = constant("TEMPLATES", &files(&package.join("templates"), &[""])?);
     // A published program has no SDKs beside it. Its projects get the published ones.

@@ -46,7 +46,7 @@ pub(crate) async fn openapi(settings: &Settings, options: &Options) -> Result<u8
         (None, Some(file)) => {
             let component = settings.fetch(file, configured.as_ref().and_then(ConfiguredGuest::sha256)).await?;
             ComponentInfo::read(component.clone())?;
-            let limits = settings.components().map(|(builder, _)| builder.get_compile_limits().clone()).unwrap_or_default();
+            let limits = settings.components().map_or_default(|(builder, _)| builder.get_compile_limits().clone());
             world_source::of_component(&component, &ReadingTrial::within(limits)).map_err(unusable)?
         }
         (None, None) => return Err(Failure::usage("name a plugin, or give --world")),

@@ -29,5 +29,5 @@ pub(crate) fn with_tls(trust: Trust, identity: Option<Identity>) -> Result<Clien
 /// The innermost error. The outer ones only say that a request has failed.
 pub(crate) fn cause(error: &dyn Error) -> String {
     let chain = std::iter::successors(Some(error), |&error| error.source());
-    chain.last().map(ToString::to_string).unwrap_or_default()
+    chain.last().map_or_default(ToString::to_string)
 }

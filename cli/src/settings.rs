@@ -455,7 +455,7 @@ impl Settings {
     /// The default limits with the configuration's proposals, for commands that try a component apart from the other settings.
     pub(crate) fn limits_for_trials(&self) -> CompileLimits {
         let components = self.components().inspect_err(|why| output::warn(&format!("the configuration is ignored: {why}")));
-        let configured = components.map(|(builder, _)| builder.get_compile_limits().clone()).unwrap_or_default();
+        let configured = components.map_or_default(|(builder, _)| builder.get_compile_limits().clone());
         CompileLimits::default().maps(configured.maps).wide_arithmetic(configured.wide_arithmetic)
     }
 

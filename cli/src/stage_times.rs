@@ -33,7 +33,7 @@ impl CallTime {
 /// Measures all calls of a component with this value, and a key of this size. Calls that fail are left out.
 pub(crate) async fn measure(component: &StageComponent, value: &Value, key_size: usize) -> Result<Vec<CallTime>, Failure> {
     let stages = Stages::builtin();
-    let value = to_cbor(value).map(Bytes::from).unwrap_or_default();
+    let value = to_cbor(value).map_or_default(Bytes::from);
     let mut times = Times { size: value.len(), measured: Vec::new() };
     if let (Some(ours), Some(theirs)) = (component.serializer(), stages.serializer(&StageChoice::Default)?) {
         let theirs = theirs.stage();

@@ -77,7 +77,7 @@ fn if_whole<T: Serialize>(value: T, bytes: &[u8]) -> Result<T, String> {
     match codec::described_loss(bytes, &encode(&value).map_err(|why| why.to_string())?) {
         None => Ok(value),
         Some((loss, how)) => {
-            let how = how.map(|how| format!(", because {how}")).unwrap_or_default();
+            let how = how.map_or_default(|how| format!(", because {how}"));
             Err(format!("{loss} in the type {}{how}: change the value or the serializer's type", std::any::type_name::<T>()))
         }
     }

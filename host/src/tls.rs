@@ -40,7 +40,7 @@ pub(crate) enum NameCheck {
 
 /// The system has no certificates, as in a small container.
 #[derive(Debug, thiserror::Error)]
-#[error("needs certificates to trust, and this system has none{}", .0.as_ref().map(|why| format!(" ({why})")).unwrap_or_default())]
+#[error("needs certificates to trust, and this system has none{}", .0.as_ref().map_or_default(|why| format!(" ({why})")))]
 pub struct NoCertificates(Option<rustls_native_certs::Error>);
 
 impl Default for Trust {

@@ -187,7 +187,7 @@ impl Server {
     /// The address for opening a store, with the password and the certificates.
     #[must_use]
     pub fn url(&self) -> String {
-        let login = self.options.password.as_ref().map(|password| format!(":{password}@")).unwrap_or_default();
+        let login = self.options.password.as_ref().map_or_default(|password| format!(":{password}@"));
         if self.options.tls {
             let (ca, cert, key) = (self.file("ca.pem"), self.file("cert.pem"), self.file("key.pem"));
             return format!("rediss://{login}127.0.0.1:{}?ca={ca}&cert={cert}&key={key}", self.port);

@@ -25,7 +25,7 @@ impl Server {
 pub(crate) fn understands(line: &[String]) -> bool {
     static IS_OLD: OnceLock<bool> = OnceLock::new();
     let is_old = || {
-        let version = Command::new("redis-server").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
+        let version = Command::new("redis-server").arg("--version").output().map_or_default(|output| output.stdout);
         ["v=5.", "v=6."].iter().any(|old| String::from_utf8_lossy(&version).contains(old))
     };
     line.first().is_none_or(|directive| directive != "enable-debug-command") || !IS_OLD.get_or_init(is_old)

@@ -16,7 +16,7 @@ const MDBOOK: (&str, &str) = ("mdbook", "0.5.2");
 const LYCHEE: (&str, &str) = ("lychee", "0.23.0");
 /// pdoc evaluates the imports that the SDK has only for type checkers.
 const PDOC: [&str; 2] = ["pdoc==16.0.0", "typing_extensions"];
-/// TypeDoc does not accept TypeScript 7.
+/// `TypeDoc` does not accept TypeScript 7.
 const NPM_PACKAGES: [&str; 4] = ["@mermaid-js/tiny@12.4.0", "minisearch@7.3.1", "typedoc@0.28.20", "typescript@6.0.3"];
 
 /// The settings of the site, and the program that arranges its pages.

@@ -35,7 +35,7 @@ fn summary(log: &str) -> String {
     // With one thread, the harness prints the name of a test at its start.
     let ended = outcomes.filter(|(_, outcome)| !outcome.is_empty()).count();
     let failed: Vec<_> = log.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED")).collect();
-    let failed = failed.first().map(|first| format!("; {} failed, first {first}", failed.len())).unwrap_or_default();
+    let failed = failed.first().map_or_default(|first| format!("; {} failed, first {first}", failed.len()));
     format!("{ended} of {total} tests{failed}")
 }
 

@@ -43,7 +43,7 @@ impl Advice {
                 return Self::for_difference(group, &error.name);
             }
             Error::Stage(error) if matches!(error.why, StageFault::Refused(_) | StageFault::Trapped(_)) => {
-                let place = plan::first_difference(group).map(|place| format!(": {place}")).unwrap_or_default();
+                let place = plan::first_difference(group).map_or_default(|place| format!(": {place}"));
                 let remedy =
                     ". Let the stage accept the value, or set the entry again in a form that it accepts. -vv logs its words";
                 return Self { problem: format!("{why}{place}"), remedy: remedy.to_owned() };

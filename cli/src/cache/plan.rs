@@ -26,7 +26,7 @@ fn row(group: &RewriteGroup) -> [String; 8] {
         group.cache.clone(),
         group.entries.to_string(),
         format_text(&group.from),
-        group.to.as_ref().map(format_text).unwrap_or_default(),
+        group.to.as_ref().map_or_default(format_text),
         action(group.action).to_owned(),
         first_difference(group).unwrap_or_default(),
     ];

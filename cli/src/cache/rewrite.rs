@@ -113,7 +113,7 @@ pub(super) async fn rewrite(settings: &Settings, command: &Rewrite) -> Result<u8
 fn print(report: &RewriteReport, dry_run: bool, has_patterns: bool) -> Result<(), Failure> {
     let RewriteReport { examined, rewritten, left, plan, .. } = report;
     let (remaining, done) = (left.iter().map(|left| left.entries).sum::<u64>(), if dry_run { "to rewrite" } else { "rewritten" });
-    let skipped = Some(skipped(plan)).filter(|count| *count > 0).map(|count| format!(", {count} skipped")).unwrap_or_default();
+    let skipped = Some(skipped(plan)).filter(|count| *count > 0).map_or_default(|count| format!(", {count} skipped"));
     output::line(&format!("{examined} examined, {rewritten} {done}, {remaining} left{skipped}"))?;
     if dry_run && !plan.is_empty() {
         plan::print(plan)?;

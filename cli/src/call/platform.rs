@@ -124,7 +124,7 @@ impl StandIn {
                 .map_err(|why| format!(", whose answer is no `{type_name}` ({why}): {}", remedy()))?;
         }
         let arguments: Vec<_> = arguments.iter().map(|argument| values::to_wave(Some(argument))).collect();
-        let result = results.first().map(|result| format!(" -> {}", values::to_wave(Some(result)))).unwrap_or_default();
+        let result = results.first().map_or_default(|result| format!(" -> {}", values::to_wave(Some(result))));
         output::note(&format!("the plugin calls {}({}){result}", self.name, arguments.join(", ")));
         Ok(())
     }

@@ -186,7 +186,7 @@ impl Reading {
     }
 
     fn summary(&self) -> String {
-        let added = self.added.as_ref().map(|path| format!("; adds `{path}`")).unwrap_or_default();
+        let added = self.added.as_ref().map_or_default(|path| format!("; adds `{path}`"));
         let origins: Vec<_> = self.values.iter().map(|(origin, count)| format!("{count} {origin}")).collect();
         let origins = if origins.is_empty() { String::new() } else { format!(": {}", origins.join(", ")) };
         match self.is_right() {

@@ -20,7 +20,7 @@ pub(super) async fn check(stage: &dyn Identity, fresh: &dyn Identity, report: &m
     let mut names: HashMap<String, String> = HashMap::new();
     for key in KEYS.into_iter().chain([long.as_str(), &format!("{long}.")]) {
         for content in &contents {
-            let shown = content.as_ref().map(|content| format!(" with the content {}", diagnostic(content))).unwrap_or_default();
+            let shown = content.as_ref().map_or_default(|content| format!(" with the content {}", diagnostic(content)));
             let input = format!("the key {key:?}{shown}");
             let cbor = content.as_ref().and_then(|content| to_cbor(content).ok());
             // A stage may refuse a key or a content.

@@ -70,9 +70,7 @@ fn explain((world, ty): (&World, Type), (plugin, other): (&World, Type)) -> Stri
         }
     }
     let moved = members.iter().zip(&others).find(|(name, other)| name != other);
-    moved
-        .map(|(name, other)| format!("has the {member} `{name}` in the world where the plugin has `{other}`"))
-        .unwrap_or_default()
+    moved.map_or_default(|(name, other)| format!("has the {member} `{name}` in the world where the plugin has `{other}`"))
 }
 
 fn labels_of_parts(world: &World, ty: Type) -> Vec<&str> {

@@ -106,7 +106,7 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
     let counterpart = offered.get(&name).and_then(|versions| versions.first()).copied();
     let (wanted, present) = (needs.functions([(key, item)]), offers.functions(counterpart));
     let missing_resources: Vec<_> = {
-        let offered = counterpart.map(|(_, item)| offers.resources(item)).unwrap_or_default();
+        let offered = counterpart.map_or_default(|(_, item)| offers.resources(item));
         needs.resources(item).into_iter().filter(|name| is_import && !offered.contains(name)).collect()
     };
     if counterpart.is_none() && matches!(item, WorldItem::Interface { .. }) {
@@ -134,7 +134,7 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
         let place = present.and_then(|it| if is_import { first_difference(it, wanted) } else { first_difference(wanted, it) });
         let has_kind = |present: Function<'_>| !is_import || wanted.wit.kind.is_async() == present.wit.kind.is_async();
         (place.is_some() || !present.copied().is_some_and(has_kind)).then(|| Gap {
-            place: place.map(|place| format!(" ({place})")).unwrap_or_default(),
+            place: place.map_or_default(|place| format!(" ({place})")),
             name: wanted.name(),
             wanted: wanted.description().join("\n"),
             present: present.map_or_else(|| NOTHING.to_owned(), |present| present.description().join("\n")),

@@ -177,7 +177,7 @@ impl Endpoints {
     fn page(&self) -> String {
         let mut page = self.recorder.render();
         let read_guests = self.readiness.as_ref().and_then(|readiness| readiness.guests.get());
-        process::append(&mut page, &read_guests.map(|read| read()).unwrap_or_default());
+        process::append(&mut page, &read_guests.map_or_default(|read| read()));
         page
     }
 }

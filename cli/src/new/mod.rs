@@ -135,7 +135,7 @@ fn is_name(name: &str) -> bool {
 
 /// The name of a kind or a language, on the command line and in `templates`.
 fn name_of(value: impl ValueEnum + Copy) -> String {
-    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    value.to_possible_value().map_or_default(|value| value.get_name().to_owned())
 }
 
 /// The values of the placeholders in a component's files.

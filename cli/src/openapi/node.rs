@@ -71,7 +71,7 @@ impl Node {
         let comma = |at: usize| if at == 0 { "" } else { "," };
         match self {
             Self::Plain(value) => write!(f, "{value}"),
-            Self::Address(name) => write!(f, r##""#/components/schemas/{}""##, &names[*name]),
+            Self::Address(name) => write!(f, r##""#/components/schemas/{}""##, names[*name]),
             Self::Object(members) => {
                 f.write_str("{")?;
                 for (at, (key, value)) in members.iter().enumerate() {

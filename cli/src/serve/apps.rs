@@ -112,7 +112,9 @@ impl<'a> Apps<'a> {
         if apps.guests.values().all(|guest| guest.slot.build().is_none()) {
             first_of(faults)?;
         } else {
-            faults.iter().for_each(|why| warn_of(why, false));
+            for why in &faults {
+                warn_of(why, false);
+            }
         }
         if apps.guests.is_empty() {
             output::note("the configuration has no `[[http.route]]`, so each request gets 404 until a reload adds one");

@@ -55,7 +55,7 @@ impl Call<'_> {
 
 /// Logs where a guest has trapped. Each frame has a line, because an event of the log is one line.
 pub(super) fn log_stack<B>(response: &Response<B>) {
-    let stack = response.extensions().get::<GuestError>().map(GuestError::backtrace).unwrap_or_default();
+    let stack = response.extensions().get::<GuestError>().map_or_default(GuestError::backtrace);
     for frame in stack.lines().map(str::trim).filter(|line| !line.is_empty()) {
         tracing::warn!("stack: {frame}");
     }

@@ -104,7 +104,7 @@ impl Guest {
 
     /// Waits for the next change of its component.
     pub(super) fn watch(&mut self, name: &str, shared: &Shared, jobs: &mut JoinSet<Event>) {
-        let known = self.last.as_ref().map(|last| last.origin.clone()).unwrap_or_default();
+        let known = self.last.as_ref().map_or_default(|last| last.origin.clone());
         let (name, plan, runtime) = (name.to_owned(), Arc::clone(&self.plan), shared.runtime.clone());
         let task = jobs.spawn(async move { Event::Changed(name, Box::new(watch::next_change(&plan, known, &runtime).await)) });
         self.job = Some(Job { task, load: None });

@@ -271,8 +271,7 @@ fn with_output(handler: &HttpGuest, plan: &PlannedGuest) -> HttpGuest {
     let run = if output::is_json() {
         run.output_lines(json_log::print_guest_line)
     } else {
-        let mark =
-            plan.configured.as_ref().map(|guest| format!("[{}] ", bellwether::printable::name(guest.name()))).unwrap_or_default();
+        let mark = plan.configured.as_ref().map_or_default(|guest| format!("[{}] ", bellwether::printable::name(guest.name())));
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         run.stdout(stderr()).stderr(stderr())
     };

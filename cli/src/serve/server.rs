@@ -84,7 +84,7 @@ impl Server {
         });
         // Weak, because the access log writes its last lines when the server is dropped.
         let shown = Arc::downgrade(&server);
-        server.readiness.show_guests(move || shown.upgrade().map(|server| server.routes().for_metrics()).unwrap_or_default());
+        server.readiness.show_guests(move || shown.upgrade().map_or_default(|server| server.routes().for_metrics()));
         tokio::spawn(Arc::clone(&server).accept(listener, connections, of_listener));
         server
     }
@@ -121,13 +121,14 @@ impl Server {
         let Some(build) = build else { return app.unavailable() };
         // Boxed, because they are large, and each hit of a cache would copy them too.
         match (&build.api, &app.cache) {
-            (Some(api), _) => match app.document(api, &request) {
-                Some(document) => document,
-                None => {
+            (Some(api), _) => {
+                if let Some(document) = app.document(api, &request) {
+                    document
+                } else {
                     let call = Call { app, begins_trace, has_metrics: self.has_metrics, explains: self.explains };
                     boxed(Box::pin(call.make(&build.handler, api, request)).await)
                 }
-            },
+            }
             (None, None) => {
                 let response = Box::pin(build.handler.handle(request)).await;
                 if self.explains {
@@ -208,7 +209,7 @@ impl Connection {
         let (span, trace) = request_trace::begin(&mut request, client, app.as_ref().map(|app| app.path.as_str()));
         let log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
         let mut record = (*has_metrics || log.is_some() || !span.is_disabled()).then(|| {
-            let guest = app.as_ref().map(|app| Arc::clone(&app.name)).unwrap_or_default();
+            let guest = app.as_ref().map_or_default(|app| Arc::clone(&app.name));
             Box::new(RequestRecord::new(guest, log, span.clone(), Arc::clone(&self.activity)))
         });
         let is_plugin = app.as_ref().is_some_and(|app| app.is_plugin);

@@ -22,6 +22,7 @@ const WATCH_REGISTRY: Duration = Duration::from_secs(5);
 /// The longest pause between pulls that fail, unless the registry asks for more.
 const MAX_PAUSE: Duration = Duration::from_mins(10);
 
+#[allow(clippy::large_enum_variant, reason = "its event has it in a box")]
 pub(super) enum Change {
     File,
     Pulled(Read),

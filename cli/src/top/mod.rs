@@ -84,7 +84,7 @@ pub(crate) async fn top(settings: &Settings, options: &Options) -> Result<u8, Fa
     let mut inputs = terminal::inputs()?;
     loop {
         screen.draw(|frame| view.draw(frame, Instant::now()))?;
-        watched.send_replace(view.locks.as_ref().map(LockList::watched).unwrap_or_default());
+        watched.send_replace(view.locks.as_ref().map_or_default(LockList::watched));
         tokio::select! {
             signal = ending.next() => return Ok(signals::exit_status(signal.as_raw())),
             input = inputs.recv() => match (input, &mut view.locks) {

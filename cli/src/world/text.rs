@@ -17,7 +17,7 @@ impl Function<'_> {
     pub(crate) fn signature(&self) -> String {
         let Self { world, wit, .. } = self;
         let params = list(wit.params.iter().map(|param| format!("{}: {}", param.name, world.type_name(param.ty))));
-        let result = wit.result.map(|ty| format!(" -> {}", world.type_name(ty))).unwrap_or_default();
+        let result = wit.result.map_or_default(|ty| format!(" -> {}", world.type_name(ty)));
         format!("{}: {}func({params}){result}", self.name(), if wit.kind.is_async() { "async " } else { "" })
     }
 

@@ -115,7 +115,7 @@ impl FreshnessRules {
 
     /// How long after a failure the computation is not repeated; `None`: the next caller tries at once.
     pub(super) fn retry_after(&self) -> Option<Millis> {
-        self.cache_failures.or_else(|| Some(self.lease()).filter(|_| self.serves_stale_on_error()))
+        self.cache_failures.or_else(|| self.serves_stale_on_error().then(|| self.lease()))
     }
 
     /// How long the text of a failure is stored.
@@ -301,7 +301,7 @@ mod tests {
             times in proptest::array::uniform4(1_u64..1 << 40), stale_on_error: bool, random: u64,
         ) {
             let [expire, herd_timeout, extend_timeout, stale] = times.map(Duration::from_millis);
-            let stale_if_error = Some(stale).filter(|_| stale_on_error);
+            let stale_if_error = stale_on_error.then_some(stale);
             let rules = FreshnessRules::new(Some(Herd { herd_timeout, extend_timeout }), 0, 0, stale_if_error, None).unwrap();
             let span = Millis::new("expire", expire).unwrap();
             let EntryLifetime { due, kept, .. } = rules.lifetime(Some(span), random).unwrap();

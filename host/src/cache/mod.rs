@@ -432,6 +432,7 @@ impl Cache {
     }
 
     /// How another program stores its entries. It is the default if the cache has [no such layout](CacheSettings::layout).
+    #[must_use]
     pub fn layout(&self) -> &ForeignLayout {
         &self.inner.pipeline.layout
     }

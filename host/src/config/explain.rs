@@ -121,7 +121,7 @@ pub(super) fn refusal(text: &str, table: &str, why: Refused) -> String {
 
 fn wrong_field(text: &str, table: &str, field: &str, why: &str) -> String {
     let field = if table.is_empty() { field.to_owned() } else { format!("{table}.{field}") };
-    let line = line_of(text, &field).map(|line| format!("line {line}: ")).unwrap_or_default();
+    let line = line_of(text, &field).map_or_default(|line| format!("line {line}: "));
     format!("{line}`{field}` {why}")
 }
 

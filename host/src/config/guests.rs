@@ -57,6 +57,7 @@ impl ConfiguredGuest {
     }
 
     /// What it may do and use.
+    #[must_use]
     pub fn policy(&self) -> &GuestPolicy {
         &self.policy
     }

@@ -98,6 +98,7 @@ impl Config {
 
     /// The policy of the table `[guest]`, for guests that have no table of their own. Give it to their tenants: no tenant has it by
     /// itself. Those with a table inherit only its limits and quotas.
+    #[must_use]
     pub fn guest_policy(&self) -> &GuestPolicy {
         &self.guest_policy
     }
@@ -120,6 +121,7 @@ impl Config {
     }
 
     /// The registries that it lists, or that its components name.
+    #[must_use]
     pub fn registries(&self) -> &crate::oci::Registries {
         self.runtime.get_registries()
     }

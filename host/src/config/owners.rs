@@ -32,7 +32,7 @@ impl Config {
         for (tenant, names) in tenants::members(&self.guests) {
             let guests = || names.iter().filter_map(|name| self.guest(name));
             places.extend(names.iter().chain([&tenant]).map(|name| (name.clone(), tenants.len())));
-            let stages = guests().next().map(|guest| Arc::clone(&guest.stages)).unwrap_or_default();
+            let stages = guests().next().map_or_default(|guest| Arc::clone(&guest.stages));
             tenants.push((tenant, GuestPolicy::of_tenant(guests().map(|guest| &guest.policy)), stages));
         }
         places.insert(OTHER_GUESTS.to_owned(), tenants.len());

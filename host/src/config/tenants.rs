@@ -36,6 +36,7 @@ impl ConfiguredStage {
     }
 
     /// Its limits, settings and format.
+    #[must_use]
     pub fn options(&self) -> &StageOptions {
         &self.options
     }

@@ -110,7 +110,7 @@ impl CompiledComponent {
 
     /// Corrects a text that contains the backtrace of a trap in one of its instances, so that it has the offsets in the file.
     pub(crate) fn correct_offsets(&self, text: &mut String, trap: &wasmtime::Error) {
-        let frames = trap.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::frames).unwrap_or_default();
+        let frames = trap.downcast_ref::<WasmBacktrace>().map_or_default(WasmBacktrace::frames);
         for (number, frame) in frames.iter().enumerate() {
             if let Some((now, before)) = self.offsets(frame) {
                 *text = text.replacen(&format!(" {number}: {now:#8x} - "), &format!(" {number}: {before:#8x} - "), 1);

@@ -142,7 +142,7 @@ fn start_compiler(
     let is_low = is_in_main && target.is_some() && priority::is_wanted_low();
     command.env(MILLISECONDS, millis(limits.time).to_string()).env(LOW_PRIORITY, is_low.to_string());
     command.env(SHARING, limits.share_interpreters.to_string()).env(PARTS_IN_USE, parts_in_use.len().to_string());
-    command.env(CACHE, code_cache.map(|cache| cache.directory().as_os_str()).unwrap_or_default());
+    command.env(CACHE, code_cache.map_or_default(|cache| cache.directory().as_os_str()));
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut compiler = Compiler(command.spawn()?);
     let (input, errors) = (compiler.0.stdin.take(), compiler.0.stderr.take());

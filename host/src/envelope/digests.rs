@@ -110,7 +110,7 @@ pub fn digests(stored: &[u8]) -> Digests {
         return Digests::default();
     }
     let bytes = tags::split(stored).and_then(|(_, rest)| rest.first_chunk());
-    bytes.map(Digests::of_bytes).unwrap_or_default()
+    bytes.map_or_default(Digests::of_bytes)
 }
 
 /// How many bytes of an entry are digests.

@@ -24,7 +24,7 @@ pub struct RegistryError {
 }
 
 fn show_pause(pause: Option<Duration>) -> String {
-    pause.map(|pause| format!("; the registry asks for a pause of {}", show_time(pause))).unwrap_or_default()
+    pause.map_or_default(|pause| format!("; the registry asks for a pause of {}", show_time(pause)))
 }
 
 /// Why a component could not be pulled or pushed.

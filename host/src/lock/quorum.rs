@@ -262,7 +262,7 @@ pub(super) async fn confirm(
             return Ok(None);
         }
         Err(ReplicaAcks::Moved) => UnavailableReason::Disconnected("another server may be the primary by now".to_owned()),
-        Err(_) => UnavailableReason::Unconfirmed(store.replicas().map(|replicas| replicas.awaited(lock)).unwrap_or_default()),
+        Err(_) => UnavailableReason::Unconfirmed(store.replicas().map_or_default(|replicas| replicas.awaited(lock))),
     };
     Err(Unavailable { store: store.address().to_owned(), why }.into())
 }

@@ -45,7 +45,7 @@ impl Challenge {
             if let Some(bearer) = bearer {
                 let [realm, service, scopes] = ["realm", "service", "scope"].map(|wanted| {
                     let parameter = bearer.params.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
-                    parameter.map(|(_, value)| value.to_unescaped()).unwrap_or_default()
+                    parameter.map_or_default(|(_, value)| value.to_unescaped())
                 });
                 return Some(Self::Bearer(TokenRequest { realm, service, scopes }));
             }

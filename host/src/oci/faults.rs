@@ -30,7 +30,7 @@ pub(super) fn is_busy(status: StatusCode) -> bool {
 pub(super) fn of_registry(status: StatusCode, body: &[u8], login: &str) -> RegistryFault {
     let envelope: Value = serde_json::from_slice(body).unwrap_or_default();
     let field = |pointer| envelope.pointer(pointer).and_then(Value::as_str);
-    let reason = field("/errors/0/message").map(|message| format!(": {}", shortened(message))).unwrap_or_default();
+    let reason = field("/errors/0/message").map_or_default(|message| format!(": {}", shortened(message)));
     let text = format!("it answers with the status {status}{reason}");
     match (status.as_u16(), field("/errors/0/code").unwrap_or_default()) {
         (_, code) if is_busy(status) || code == "TOOMANYREQUESTS" => RegistryFault::Unreachable(text),
@@ -74,7 +74,7 @@ pub(super) fn of_proxied_connection(error: &(dyn StdError + 'static), url: &Url,
     if !causes(error).any(|cause| matches!(cause.to_string().as_str(), "tcp connect error" | "dns error")) {
         return of_connection(error, url);
     }
-    let port = proxy.port().map(|port| format!(":{port}")).unwrap_or_default();
+    let port = proxy.port().map_or_default(|port| format!(":{port}"));
     let name = shortened(proxy.host().unwrap_or_default());
     RegistryFault::Unreachable(format!("{} {name}{port}: {}", RegistryFault::PROXY_IS_DOWN, root_cause(error)))
 }

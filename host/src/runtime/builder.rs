@@ -354,6 +354,7 @@ impl RuntimeBuilder {
     }
 
     /// The registries so far, such as those of a configuration.
+    #[must_use]
     pub fn get_registries(&self) -> &Registries {
         &self.registries
     }

@@ -320,7 +320,7 @@ impl GuestError {
             return Self::Platform { guest: guest.to_owned(), error: error.clone() };
         }
         let guest = guest.to_owned();
-        let backtrace = trap.downcast_ref::<WasmBacktrace>().map(printable::backtrace).unwrap_or_default();
+        let backtrace = trap.downcast_ref::<WasmBacktrace>().map_or_default(printable::backtrace);
         let message = if printed.is_empty() { message(trap) } else { format!("{}; it printed: {printed}", message(trap)) };
         match refusal.filter(|_| !is_unrelated_panic(printed)) {
             Some(MemoryRefusal::Limit(max)) => Self::Memory { guest, max, message, backtrace },

@@ -93,7 +93,7 @@ impl fmt::Display for RedisAddress {
     /// The address without passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let (Topology::Server, Some(path)) = (&self.topology, self.endpoints.first().and_then(Endpoint::socket)) {
-            let user = self.login.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+            let user = self.login.user.as_ref().map_or_default(|user| format!("{user}@"));
             let database = if self.database == 0 { String::new() } else { format!("?db={}", self.database) };
             return write!(f, "unix://{user}{path}{database}");
         }

@@ -126,7 +126,8 @@ impl Output {
         let more = encoded_len_varint(length) - 1;
         self.bytes(&[0; NUMBER][..more]);
         self.0.copy_within(start..end, start + more);
-        encode_varint(length, &mut &mut self.0[start - 1..]);
+        let mut room = &mut self.0[start - 1..];
+        encode_varint(length, &mut room);
     }
 }
 

@@ -120,7 +120,7 @@ impl Figure {
             println!("{line}");
         } else {
             let Self { case, value, unit, reference, ratio, n, against, goal, detail, costs } = self;
-            let of = detail.as_ref().map(|detail| format!("; {detail}")).unwrap_or_default();
+            let of = detail.as_ref().map_or_default(|detail| format!("; {detail}"));
             let mark = if self.is_missed() == Some(true) { ", open" } else { "" };
             println!(
                 "{case:<34} {value:>10.3} {unit:<6} {ratio:>6.2} × {reference:>10.3} ({against}; n = {n}; goal {goal}{mark}{of})"

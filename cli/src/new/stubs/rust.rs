@@ -178,7 +178,7 @@ impl<'a> Writer<'a> {
     fn wrapper(&mut self, function: &Function<'_>, name: &str) -> String {
         let params: Vec<_> =
             params(function).map(|param| format!("{}: {}", snake(&param.name), self.parameter(param.ty))).collect();
-        let result = function.wit.result.map(|ty| format!(" -> {}", self.ty(ty))).unwrap_or_default();
+        let result = function.wit.result.map_or_default(|ty| format!(" -> {}", self.ty(ty)));
         format!("{}fn {name}({}){result} = {};\n", comment(&function.wit.docs, "///"), params.join(", "), self.binding(function))
     }
 

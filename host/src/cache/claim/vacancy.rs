@@ -62,7 +62,7 @@ impl Vacancy {
     pub(in crate::cache) fn new(cache: Cache, lease: ClaimLease, known: &[Tag], call: Moment) -> Self {
         let (mut known, now) = (known.to_vec(), Instant::now());
         lease.begin(&cache, now);
-        let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
+        let stale_tags = lease.stale.as_ref().map_or_default(|stale| tags(&stale.bytes));
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let place = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.key), lease.claim, call);
         let mut vacancy = Self::without_claim(cache, place, false);

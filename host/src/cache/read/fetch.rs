@@ -108,8 +108,7 @@ impl Cache {
     /// Reads entries, each with its own result. Also returns the memory for them and for their values.
     pub(super) async fn fetch_list(&self, keys: &[String], fetch: Fetch<'_>) -> (Vec<Fetched>, Reservation) {
         let mut reserved = Reservation::of(fetch.memory);
-        let tokens: Vec<_> =
-            fetch.near.map(|near| keys.iter().map(|key| self.begin_copy(near, key)).collect()).unwrap_or_default();
+        let tokens: Vec<_> = fetch.near.map_or_default(|near| keys.iter().map(|key| self.begin_copy(near, key)).collect());
         let needs_tags = |read: &Result<Vec<Fetched>, Error>| {
             let mut tagged = read.iter().flatten().filter_map(Fetched::tagged).peekable();
             tagged.peek().is_some() && tagged.all(|stored| self.names_tags_of(stored))

@@ -312,7 +312,7 @@ async fn answer_is_stored_even_after_the_stale_value_expired() {
         one.set("a", &2, None).await.unwrap();
         one.set_many([("b", 2), ("c", 2)], None).await.unwrap();
         // After the stale value's time, a deleted entry cannot be distinguished from an expired one.
-        let found = [Some(2), Some(2), Some(2).filter(|_| late)];
+        let found = [Some(2), Some(2), late.then_some(2)];
         assert_eq!(other.get_many::<u8, _>(["a", "b", "c"]).await.unwrap(), found);
         one.delete_many(&["a".into(), "b".into(), "c".into()], None).await.unwrap();
     }

@@ -186,7 +186,7 @@ impl ProcessBudget {
         }
         let (answer, place) = oneshot::channel();
         let queue = state.queues.entry(purpose.queue()).or_default();
-        let served = queue.front().map(|first| Arc::clone(&first.served)).unwrap_or_default();
+        let served = queue.front().map_or_default(|first| Arc::clone(&first.served));
         queue.push_back(Waiter { purpose, served: Arc::clone(&served), need, answer });
         // Something may have been returned since the refusal.
         self.settle(state);

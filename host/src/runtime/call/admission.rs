@@ -136,7 +136,7 @@ impl Loaded {
 
 /// What an instance takes of the budget. The memories and stacks of the pool are counted already.
 fn need(call: &Call, on_demand: Option<&GuestCode>) -> Amount {
-    on_demand.map(|code| code.component.instance_need()).unwrap_or_default() + Amount::DESCRIPTOR * call.directories
+    on_demand.map_or_default(|code| code.component.instance_need()) + Amount::DESCRIPTOR * call.directories
 }
 
 impl SharedLimits for Loaded {

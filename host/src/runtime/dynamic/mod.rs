@@ -122,7 +122,7 @@ impl Plugin<AnyWorld> {
     /// The functions of the present build, in the order of their names. Those with resources, streams, futures or maps are left out.
     #[must_use]
     pub fn functions(&self) -> Vec<PluginFunction> {
-        self.exports().map(|exports| exports.functions.values().map(|it| PluginFunction::clone(it)).collect()).unwrap_or_default()
+        self.exports().map_or_default(|exports| exports.functions.values().map(|it| PluginFunction::clone(it)).collect())
     }
 
     /// Calls a function as [`Plugin::call`] does. `arguments` is a JSON object with the arguments by name. The result is JSON too, and

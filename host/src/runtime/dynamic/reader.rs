@@ -408,7 +408,7 @@ fn expected(ty: &ValueType) -> String {
     };
     match ty {
         ValueType::Bool => "true or false".to_owned(),
-        S8 | U8 | S16 | U16 | S32 | U32 | S64 | U64 => ty.integer().map(whole).unwrap_or_default(),
+        S8 | U8 | S16 | U16 | S32 | U32 | S64 | U64 => ty.integer().map_or_default(whole),
         ValueType::F32 => r#"a number that fits 32 bits, or "nan", "inf" or "-inf""#.to_owned(),
         ValueType::F64 => r#"a number, or "nan", "inf" or "-inf""#.to_owned(),
         ValueType::Char => "a string of one character".to_owned(),

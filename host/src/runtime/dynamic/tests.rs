@@ -81,7 +81,7 @@ fn value_of(ty: &T, random: &mut impl FnMut() -> u64) -> Val {
         T::Variant(names, types) => Val::Variant(names[at(names.len())].clone(), payload(types[at(names.len())].as_ref())),
         T::Enum(names) => Val::Enum(names[at(names.len())].clone()),
         T::Flags(names) => Val::Flags(names[at(names.len() + 1)..].to_vec()),
-        T::Option(ty) => Val::Option(payload(Some(&**ty).filter(|_| at(3) > 0))),
+        T::Option(ty) => Val::Option(payload((at(3) > 0).then_some(&**ty))),
         T::Result(types) if at(2) == 0 => Val::Result(Ok(payload(types[0].as_ref()))),
         T::Result(types) => Val::Result(Err(payload(types[1].as_ref()))),
     }

@@ -286,7 +286,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Source::Host(text) => text.size_hint(),
-            Source::Guest(body) => body.left.map(SizeHint::with_exact).unwrap_or_default(),
+            Source::Guest(body) => body.left.map_or_default(SizeHint::with_exact),
         }
     }
 }

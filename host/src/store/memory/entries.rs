@@ -272,7 +272,7 @@ impl Entries {
         // Longer than needed, so that most entries need not extend it.
         let longer = kept.map(|kept| after(now, kept.duration() * 2));
         let slot = self.kept.get_mut(key, now);
-        let state = slot.as_ref().map(|slot| TagState::read(&slot.value)).unwrap_or_default();
+        let state = slot.as_ref().map_or_default(|slot| TagState::read(&slot.value));
         let ago = || Duration::from_micros(time.saturating_sub(state.invalidated));
         let invalidated = (state.invalidated > 0).then(ago);
         if let (Some(generation), Some(slot)) = (state.generation, slot) {
@@ -291,7 +291,7 @@ impl Entries {
 
     /// See [`crate::store::EntryStore::invalidate`].
     pub(super) fn invalidate(&mut self, tag: &str, now: Instant) -> bool {
-        let state = self.get(tag, now).map(|stored| TagState::read(&stored)).unwrap_or_default();
+        let state = self.get(tag, now).map_or_default(|stored| TagState::read(&stored));
         let ended = TagState { generation: None, invalidated: self.micros(now) };
         self.kept.insert(tag, Bytes::copy_from_slice(&ended.to_bytes()), Some(after(now, INVALIDATION_RETENTION)), now);
         state.generation.is_some()

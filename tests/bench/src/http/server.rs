@@ -68,10 +68,7 @@ impl Speed {
     fn of(mut rounds: Vec<Seen>) -> Self {
         rounds.sort_unstable_by(|one, other| one.per_second().total_cmp(&other.per_second()));
         let requests = rounds.iter().map(|round| round.requests as usize).sum();
-        rounds
-            .get(rounds.len() / 2)
-            .map(|median| Self { per_second: median.per_second(), p99: median.p99, requests })
-            .unwrap_or_default()
+        rounds.get(rounds.len() / 2).map_or_default(|median| Self { per_second: median.per_second(), p99: median.p99, requests })
     }
 
     pub(super) fn beside(self, reference: Self, case: &str) -> Figure {

@@ -145,7 +145,7 @@ pub(super) fn attempts(history: &History) -> Vec<Attempt<'_>> {
             EventKind::Cancelled => attempt.outcome = Some((event.at, Outcome::Cancelled)),
             EventKind::Failed { transient, error } => {
                 attempt.outcome = Some((event.at, Outcome::Failed));
-                attempt.unexpected_error = Some(error.as_str()).filter(|_| !transient);
+                attempt.unexpected_error = (!transient).then_some(error.as_str());
             }
             EventKind::Extended { ok, unexpected_error } => {
                 attempt.extended += u64::from(*ok == Some(true));

@@ -205,7 +205,7 @@ async fn extend(log: &AttemptLog, guard: &AnyGuard, mut random: fastrand::Rng) -
         let (ok, unexpected_error) = match outcome {
             Ok(()) => (Some(true), None),
             Err(Error::NotHeld(_)) => (Some(false), None),
-            Err(error) => (None, Some(error.to_string()).filter(|_| !is_transient(&error))),
+            Err(error) => (None, (!is_transient(&error)).then(|| error.to_string())),
         };
         log.record(&EventKind::Extended { ok, unexpected_error });
     }

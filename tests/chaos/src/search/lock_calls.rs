@@ -235,7 +235,7 @@ impl LockUsers {
     async fn holders(&self, name: &str) -> Option<Vec<HolderInfo>> {
         if self.is_listed {
             let seen = self.observer.inspect_type(name, self.lock_type()).await.ok()?;
-            return Some(seen.map(|seen| seen.holders().to_vec()).unwrap_or_default());
+            return Some(seen.map_or_default(|seen| seen.holders().to_vec()));
         }
         None
     }

@@ -110,7 +110,9 @@ fn slow_build_delays_no_token_and_no_other_build() {
     // The endless start would take an hour.
     let config = |token: &str| plugin("a", &format!("token = '{token}'")) + &plugin("b", "deadline = '1h'");
     let server = with_plugin_files(&[]);
-    ["a.wasm", "b.wasm", "c.wasm"].into_iter().for_each(|file| server.write(file, starting_with("")));
+    for file in ["a.wasm", "b.wasm", "c.wasm"] {
+        server.write(file, starting_with(""));
+    }
     server.reload(&config("old"));
     server.write("b.wasm", starting_with(ENDLESS));
     signal(&server.serving.child, Signal::HUP);
@@ -139,7 +141,9 @@ fn slow_build_delays_a_start_only_for_a_while() {
 #[test]
 fn token_file_that_is_gone_closes_only_its_guest() {
     let (server, config) = (with_plugin_files(&[]), plugin("a", "token.file = 'a.token'") + &plugin("b", ""));
-    ["a.wasm", "b.wasm"].into_iter().for_each(|file| server.write(file, starting_with("")));
+    for file in ["a.wasm", "b.wasm"] {
+        server.write(file, starting_with(""));
+    }
     server.write("a.token", "leaked");
     server.reload(&config);
     fs::remove_file(server.folder.path().join("a.token")).unwrap();

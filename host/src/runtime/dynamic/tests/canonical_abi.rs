@@ -66,15 +66,14 @@ fn declare(ty: &T, text: &mut String) -> String {
             )
         }
         T::Variant(names, types) => {
-            let case =
-                |(name, ty): (&String, &Option<T>)| format!("(case {name:?} {})", ty.as_ref().map(&mut part).unwrap_or_default());
+            let case = |(name, ty): (&String, &Option<T>)| format!("(case {name:?} {})", ty.as_ref().map_or_default(&mut part));
             format!("variant {}", all(names.iter().zip(types).map(case).collect()))
         }
         T::Enum(names) => format!("enum {}", all(names.iter().map(|name| format!("{name:?}")).collect())),
         T::Flags(names) => format!("flags {}", all(names.iter().map(|name| format!("{name:?}")).collect())),
         T::Result(types) => {
             let [ok, err] = types.each_ref().map(|ty| ty.as_ref().map(&mut part));
-            format!("result {} {}", ok.unwrap_or_default(), err.map(|ty| format!("(error {ty})")).unwrap_or_default())
+            format!("result {} {}", ok.unwrap_or_default(), err.map_or_default(|ty| format!("(error {ty})")))
         }
         _ => return format!("{ty:?}").to_lowercase(),
     };
@@ -156,11 +155,11 @@ impl<'a> Relay<'a> {
             *store.data_mut() = arguments.to_vec();
             Ok(())
         });
-        let make = imports.func_new("make", |store, _, _, results| {
+        let defined = imports.func_new("make", |store, _, _, results| {
             results.clone_from_slice(store.data());
             Ok(())
         });
-        let instance = see.and(make).and_then(|()| ready(linker.instantiate_async(&mut store, &self.component))).unwrap();
+        let instance = see.and(defined).and_then(|()| ready(linker.instantiate_async(&mut store, &self.component))).unwrap();
         (instance.get_func(&mut store, function).unwrap(), store)
     }
 

@@ -90,6 +90,7 @@ impl Connection {
     }
 
     /// The error has the request if nothing of it was sent.
+    #[allow(clippy::result_large_err, reason = "it is hyper's own, and has the request")]
     pub(super) async fn send(
         &mut self,
         mut request: Request<WasiBody>,
@@ -134,7 +135,7 @@ fn write_target(request: &mut Request<WasiBody>, is_proxied: bool) {
     if request.method() == Method::CONNECT {
         *request.uri_mut() = authority.clone().into();
     } else if !is_proxied {
-        *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+        *request.uri_mut() = uri.path_and_query().cloned().map_or_default(Uri::from);
     }
 }
 

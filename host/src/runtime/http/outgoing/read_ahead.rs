@@ -203,6 +203,6 @@ impl Body for ReadAhead {
     fn size_hint(&self) -> SizeHint {
         let reply = lock(&self.reply);
         let rest = reply.rest.as_ref().map_or_else(|| reply.last.is_none().then_some(0), |body| body.size_hint().exact());
-        rest.map(|rest| SizeHint::with_exact(rest.saturating_add(reply.ahead.len() as u64))).unwrap_or_default()
+        rest.map_or_default(|rest| SizeHint::with_exact(rest.saturating_add(reply.ahead.len() as u64)))
     }
 }

@@ -71,6 +71,6 @@ impl Body for Recorded {
     }
 
     fn size_hint(&self) -> SizeHint {
-        lock(&self.0).0.as_ref().map(Body::size_hint).unwrap_or_default()
+        lock(&self.0).0.as_ref().map_or_default(Body::size_hint)
     }
 }

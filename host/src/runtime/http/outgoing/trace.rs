@@ -58,7 +58,7 @@ fn redacted_url(uri: &Uri) -> String {
     let authority = uri.authority().map_or("", http::uri::Authority::as_str);
     let (user, server) = authority.rsplit_once('@').map_or(("", authority), |(_, server)| ("REDACTED:REDACTED@", server));
     let path = if uri.path().len() > 1 { REDACTED } else { "" };
-    let query = uri.query().map(|query| format!("?{}", redacted_query(query))).unwrap_or_default();
+    let query = uri.query().map_or_default(|query| format!("?{}", redacted_query(query)));
     format!("{}://{user}{server}/{path}{query}", uri.scheme_str().unwrap_or("https"))
 }
 

@@ -235,7 +235,7 @@ impl Body for RequestBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.sent().rest.as_ref().map(|(body, _)| body.size_hint()).unwrap_or_default()
+        self.0.sent().rest.as_ref().map_or_default(|(body, _)| body.size_hint())
     }
 }
 

@@ -136,7 +136,7 @@ impl Capture {
     /// The output so far.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
-        self.buffer().map(|buffer| buffer.bytes.clone()).unwrap_or_default()
+        self.buffer().map_or_default(|buffer| buffer.bytes.clone())
     }
 
     /// The output so far as text, with `�` in place of invalid UTF-8.

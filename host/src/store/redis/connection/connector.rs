@@ -262,7 +262,7 @@ impl Connector {
             Target::Primary { access, .. } => access.authenticator.delay(),
             Target::Server(_) => None,
         });
-        let cause = delay.map(|delay| format!(", because {delay}")).unwrap_or_default();
+        let cause = delay.map_or_default(|delay| format!(", because {delay}"));
         RequestError::Unreachable(format!("{}: no connection within {limit:?}{cause}", self.target))
     }
 

@@ -112,7 +112,7 @@ impl CredentialsSource {
         match self.kind() {
             Source::File(path) => format!("the password file {}", path.display()),
             Source::Command(words) => {
-                format!("the password command {:?}", words.first().map(|word| word.to_string_lossy()).unwrap_or_default())
+                format!("the password command {:?}", words.first().map_or_default(|word| word.to_string_lossy()))
             }
             Source::Fixed(_) | Source::Function(_) => "the function for credentials".into(),
         }

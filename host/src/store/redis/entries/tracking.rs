@@ -110,7 +110,7 @@ impl Inner {
 
     /// One of the servers, for the log.
     fn server(&self) -> String {
-        self.topology.known_primaries().first().map(|connection| connection.connector().target.to_string()).unwrap_or_default()
+        self.topology.known_primaries().first().map_or_default(|connection| connection.connector().target.to_string())
     }
 
     /// Handles a push message.

@@ -99,7 +99,7 @@ impl<'a> MovingSlot<'a> {
     ) -> Result<Option<AttemptAll>, Error> {
         // A step of an earlier attempt may still arrive, and must not complete this one before it has its fence.
         let reservation = format!("{} {}", request.token.as_str(), Token::random()?.as_str());
-        let lease = lease.map(|lease| lease.millis().to_string()).unwrap_or_default();
+        let lease = lease.map_or_default(|lease| lease.millis().to_string());
         let mut taking = Taking { slot: self, request, lease, reservation, reserved: Vec::new() };
         let outcome = taking.run(locks).await;
         if !matches!(outcome, Ok(Some(AttemptAll::Acquired { .. }))) {
@@ -116,7 +116,7 @@ impl<'a> MovingSlot<'a> {
             let raised = self.raise_fence(lock, new).await?;
             if !raised.is_noted {
                 let status = self.on_lease(lock, &["replace", old.as_str(), new.as_str(), "KEEPTTL"]).await?;
-                taken = Some((raised.fence, status)).filter(|_| status != LeaseStatus::No);
+                taken = (status != LeaseStatus::No).then_some((raised.fence, status));
             }
         }
         // Otherwise this may be a repetition after a lost reply.

@@ -170,7 +170,7 @@ pub(super) async fn check_address(server: Arc<Server>) {
 /// to it meanwhile is lost.
 async fn follow_sentinels(server: Weak<Server>, sentinels: Arc<Sentinels>) {
     let is_replaced = |named: &PrimaryInfo| {
-        let connections = server.upgrade().map(|server| server.connections()).unwrap_or_default();
+        let connections = server.upgrade().map_or_default(|server| server.connections());
         connections.iter().any(|live| named.leads_elsewhere(live.endpoint(), live.identity().run_id.as_deref()))
     };
     loop {

@@ -87,7 +87,7 @@ fn single_server(role: Role) -> View {
         Role::Replica => "replica",
         Role::Unknown => "",
     };
-    View::new(me.to_owned(), HashMap::from([(me.to_owned(), vec![0..=SLOTS - 1])]))
+    View::new(me.to_owned(), HashMap::from([(me.to_owned(), std::iter::once(0..=SLOTS - 1).collect())]))
 }
 
 /// The view from `CLUSTER SLOTS`, for users who may not run `CLUSTER NODES`.
