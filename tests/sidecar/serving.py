@@ -11,6 +11,7 @@ from tempfile import NamedTemporaryFile
 BELLWETHER = os.environ["BELLWETHER"]
 TICKETS = Path(os.environ["BELLWETHER_TEST_COMPONENTS"], "example_tickets.wasm")
 JSON = TICKETS.with_name("test_json.wasm")
+MARGIN = TICKETS.with_name("example_margin.wasm")
 EXTREMES = TICKETS.with_name("test_extremes.wasm")
 
 # The one limit for hangs, in seconds. The first load of a plugin in Python compiles an interpreter.

@@ -1,4 +1,4 @@
-"""The clients of `examples/sidecar`, with generated code. EXAMPLE is a copy of that folder in which they are built."""
+"""The clients in `shop/`, with generated code. EXAMPLE is a copy of that folder in which they are built."""
 
 import os
 import re
@@ -36,7 +36,7 @@ def cluster():
 
 @pytest.fixture
 def shop(cluster, tmp_path, monkeypatch):
-    """The working directory and the variables of the example's servers."""
+    """The working directory and the variables of the shop's servers."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("BELLWETHER_STORE", cluster)
     monkeypatch.setenv("OPERA_TOKEN", TOKENS["opera"])

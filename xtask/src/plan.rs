@@ -40,6 +40,8 @@ pub(crate) enum Check {
     Connector,
     /// Plugins over HTTP: generated clients in four languages, two processes on a cluster, Schemathesis, and the plugin of each template.
     Sidecar,
+    /// The example of a platform in Python, with two processes under steady calls, and Schemathesis against the admin API.
+    Platform,
     /// All single faults of the search, and more pairs.
     FullSearch,
     /// The scheduler's simulation with further seeds, against round robin.
@@ -109,8 +111,12 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["guest-sdk/python/", "cli/templates/python/"], &[PythonComponents, ThreeLanguages, PackedPackages]),
         (&["guest-sdk/typescript/", "cli/templates/typescript/"], &[TypescriptComponents, ThreeLanguages, PackedPackages]),
         (&["examples/connector/", "guest-sdk/", "cli/templates/", "cli/src/new/", "host/src/runtime/http/"], &[Connector]),
-        (&["examples/sidecar/", "tests/sidecar/", "examples/plugins/tickets/", "tests/guests/json/", "tests/src/"], &[Sidecar]),
-        (&["tests/guests/extremes/"], &[Sidecar]),
+        (
+            &["tests/sidecar/", "examples/plugins/tickets/", "tests/guests/json/", "tests/guests/extremes/", "tests/src/"],
+            &[Sidecar],
+        ),
+        (&["examples/platform/", "examples/plugins/margin/", "tests/sidecar/", "cli/src/", "host/src/runtime/"], &[Platform]),
+        (&["host/src/config/"], &[Platform]),
         (&["host/src/runtime/", "host/src/config/", "cli/src/", "cli/templates/", "guest-sdk/"], &[Sidecar]),
         (&["cli/templates/c/"], &[CComponents]),
         (&["tests/requests/", "guest-sdk/", "host/src/runtime/http/"], &[Requests]),

@@ -119,6 +119,7 @@ fn work_of(check: Check) -> Work {
         Check::FullSearch => Work::Alone(|steps| chaos::check_search(steps, "the full search", &[])),
         Check::Connector => Work::Alone(|steps| connector::run(steps, &connector::Options::default())),
         Check::Sidecar => Work::Alone(sidecar::check),
+        Check::Platform => Work::Alone(sidecar::check_platform),
         Check::Aarch64 => Work::Alone(systems::aarch64::check),
         Check::Soak => Work::Alone(soak::check),
         Check::PackedPackages => Work::Alone(package::check),

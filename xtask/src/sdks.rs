@@ -67,7 +67,7 @@ pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
             "../../tests/packages",
             "../../tests/requests",
             "../../tests/sidecar",
-            "../../examples/sidecar",
+            "../../examples/platform",
             "../../tests/tests/all/cache_encryption",
         ];
         cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;

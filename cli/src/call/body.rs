@@ -9,11 +9,12 @@ use wit_bindgen_core::wit_parser::TypeDefKind;
 use crate::api::Api;
 use crate::entry::read_stdin;
 use crate::failure::{Failure, status};
+use crate::openapi::Side;
 use crate::output;
 use crate::world::World;
 
 pub(super) struct BodyCall {
-    functions: Vec<Arc<PluginFunction>>,
+    functions: Arc<[Arc<PluginFunction>]>,
     name: String,
     returns_result: bool,
     body: Vec<u8>,
@@ -22,10 +23,12 @@ pub(super) struct BodyCall {
 impl BodyCall {
     /// `world` names the function and its parameters. `given` is JSON, `@FILE`, or `@-` for stdin.
     pub(super) async fn new(world: &World, calls: &[String], given: &str) -> Result<Self, Failure> {
-        let functions = Api::of(world).map_err(|why| Failure::new(status::UNUSABLE, format!("the plugin {why}")))?.functions;
+        let functions = Api::of_platform(world, Side::Exports)
+            .map_err(|why| Failure::new(status::UNUSABLE, format!("the plugin {why}")))?
+            .functions;
         let name = if let [name] = calls { name.trim_start_matches('/') } else { "" };
         if functions.iter().all(|function| function.name() != name) {
-            let names = functions.iter().map(PluginFunction::name).collect::<Vec<_>>().join(", ");
+            let names = functions.iter().map(|function| function.name()).collect::<Vec<_>>().join(", ");
             return Err(Failure::usage(format!("--body needs the name of one function, without arguments: {names}")));
         }
         let function = super::invocation::find(&world.functions(world.exports()), name)?;
@@ -36,7 +39,6 @@ impl BodyCall {
             Some(file) => bellwether::limited_read::text_file(Path::new(file))
                 .map_err(|why| Failure::new(status::NO_INPUT, format!("cannot read {file}: {why}")))?,
         };
-        let functions = functions.into_iter().map(Arc::new).collect();
         Ok(Self { functions, name: name.to_owned(), returns_result: matches!(result, Some(TypeDefKind::Result(_))), body })
     }
 

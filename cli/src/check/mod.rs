@@ -10,6 +10,7 @@ use self::against::OldBuild;
 use self::cached_values::CachedValues;
 use self::report::Report;
 use self::serializer::Schema;
+use self::type_difference::Fit;
 use crate::failure::{Failure, status};
 use crate::output;
 use crate::rights::Rights;
@@ -50,7 +51,8 @@ mod world;
 /// Guests and HTTP handlers run with a store in memory that is unavailable, answers late, or loses locks. A guest has to handle
 /// the errors that it gets: it may end with one, but not trap. Each run gets the standard input of this program.
 ///
-/// With --world, a plugin is compared with the world of its platform: it has to export all of that, and to import nothing else from the platform.
+/// With --world, a plugin is compared with the world of its platform: it has to have its types, and to import nothing else from the platform.
+/// As in `serve`, it can lack the functions, optional fields and optional parameters that the world has gained.
 ///
 /// The exit status is 1 if something is wrong.
 #[derive(Debug, Args)]
@@ -85,6 +87,10 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     world: WorldOptions,
+
+    /// Refuses a plugin that lacks any part of the world, as a platform in Rust does.
+    #[arg(long, requires = "world")]
+    exact: bool,
 
     /// The path that an HTTP handler is asked for.
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = path)]
@@ -127,7 +133,8 @@ pub(crate) async fn check(settings: &Settings, options: &Options) -> Result<u8, 
     }
     let mut report = Report::of(&options.file, fetched.bytes().len() as u64, &info);
     if let Some((platform, _)) = &platform {
-        world::check(settings, platform, &fetched, &info, &mut report).await?;
+        world::check(settings, platform, &fetched, &info, if options.exact { Fit::Exact } else { Fit::Grown }, &mut report)
+            .await?;
     } else {
         check_kind(settings, options, &fetched, info.kind(), &mut report).await?;
     }

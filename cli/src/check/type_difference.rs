@@ -10,33 +10,63 @@ use crate::world::{Function, World};
 /// The most characters of a path or a type in a message.
 const LONGEST: usize = 200;
 
+/// How a plugin has to fit a world.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fit {
+    /// As the linker wants it.
+    Exact,
+    /// The world can have functions, optional fields and optional parameters that the plugin lacks.
+    Grown,
+}
+
 /// A clause about the difference that is nearest to the signature. Each pair of types is compared once, however often it is used.
-pub(super) fn first_difference(of_world: &Function<'_>, of_plugin: &Function<'_>) -> Option<String> {
-    let (one, other) = (of_world.wit, of_plugin.wit);
-    if one.params.len() != other.params.len() {
+pub(super) fn first_difference(of_world: &Function<'_>, of_plugin: &Function<'_>, fit: Fit) -> Option<String> {
+    let (one, other, world, plugin) = (of_world.wit, of_plugin.wit, of_world.world, of_plugin.world);
+    let mut parameters: Vec<_> = one.params.iter().map(|it| (it.name.as_str(), it.ty)).collect();
+    // Parameters can be renamed. So only their names tell which one is new, and then all have to agree.
+    if fit == Fit::Grown && one.params.len() > other.params.len() {
+        parameters = without_new(world, parameters, other.params.iter().map(|it| it.name.as_str()));
+    }
+    let are_named_alike = parameters.iter().map(|it| it.0).eq(other.params.iter().map(|it| it.name.as_str()));
+    if one.params.len() != other.params.len() && !are_named_alike {
         let (count, plural) = (one.params.len(), if one.params.len() == 1 { "" } else { "s" });
         return Some(format!("the world has {count} parameter{plural}, and the plugin {}", other.params.len()));
     }
     if one.result.is_some() != other.result.is_some() {
         return Some(format!("only the {} has a result", if one.result.is_some() { "world" } else { "plugin" }));
     }
-    let paths = one.params.iter().map(|param| param.name.clone()).chain([String::new()]);
-    let mut open: VecDeque<_> = paths.zip(one.parameter_and_result_types().zip(other.parameter_and_result_types())).collect();
-    let (world, plugin, mut compared) = (of_world.world, of_plugin.world, HashSet::new());
+    let of_world = parameters.into_iter().chain(one.result.map(|ty| ("", ty)));
+    let pairs = of_world.zip(other.parameter_and_result_types()).map(|((name, ty), other)| (name.to_owned(), (ty, other)));
+    let (mut open, mut compared) = (pairs.collect::<VecDeque<_>>(), HashSet::new());
     while let Some((path, (ty, other))) = open.pop_front() {
         if !compared.insert((ty, other)) {
             continue;
         }
-        let (parts, other_parts) = (world.parts(ty), plugin.parts(other));
-        if outline(world, ty) != outline(plugin, other) || parts.len() != other_parts.len() {
-            return Some(format!("{} {}", subject(&path), explain((world, ty), (plugin, other))));
+        let (mut own, others) = (outline(world, ty), outline(plugin, other));
+        let labels = labels_of_parts(world, ty).into_iter().chain(std::iter::repeat(""));
+        let (mut parts, other_parts): (Vec<_>, _) = (labels.zip(world.parts(ty)).collect(), plugin.parts(other));
+        if fit == Fit::Grown && [own.0, others.0] == ["record"; 2] {
+            parts = without_new(world, parts, others.1.iter().map(String::as_str));
+            own.1 = parts.iter().map(|(name, _)| (*name).to_owned()).collect();
         }
-        let mut labels = labels_of_parts(world, ty).into_iter();
-        let mut path_of_next =
-            || labels.next().map_or_else(|| path.clone(), |label| short_line(&format!("{path}.{label}"), LONGEST));
-        open.extend(parts.into_iter().zip(other_parts).map(|pair| (path_of_next(), pair)));
+        if own != others || parts.len() != other_parts.len() {
+            return Some(format!("{} {}", subject(&path), explain((world, ty, own), (plugin, other, others))));
+        }
+        let path_of = |label: &str| if label.is_empty() { path.clone() } else { short_line(&format!("{path}.{label}"), LONGEST) };
+        open.extend(parts.into_iter().zip(other_parts).map(|((label, part), other)| (path_of(label), (part, other))));
     }
     None
+}
+
+/// The fields or parameters of a world, without the optional ones that a plugin does not know.
+fn without_new<'a, 'b>(
+    world: &World,
+    mut all: Vec<(&'a str, Type)>,
+    known: impl Iterator<Item = &'b str>,
+) -> Vec<(&'a str, Type)> {
+    let known: HashSet<_> = known.collect();
+    all.retain(|(name, ty)| known.contains(name) || !matches!(world.kind(*ty), Some(TypeDefKind::Option(_))));
+    all
 }
 
 /// The path of a result has no first name.
@@ -48,8 +78,10 @@ fn subject(path: &str) -> String {
     }
 }
 
-fn explain((world, ty): (&World, Type), (plugin, other): (&World, Type)) -> String {
-    let ((kind, members), (other_kind, others)) = (outline(world, ty), outline(plugin, other));
+fn explain(
+    (world, ty, (kind, members)): (&World, Type, Outline),
+    (plugin, other, (other_kind, others)): (&World, Type, Outline),
+) -> String {
     let member = match kind {
         "record" => "field",
         "variant" | "enum" => "case",
@@ -84,8 +116,11 @@ fn labels_of_parts(world: &World, ty: Type) -> Vec<&str> {
     }
 }
 
+/// The kind of a type, and its members.
+type Outline = (&'static str, Vec<String>);
+
 /// All that matters of a type, except for its parts. Only for a resource do its name and its interface matter.
-fn outline(world: &World, ty: Type) -> (&'static str, Vec<String>) {
+fn outline(world: &World, ty: Type) -> Outline {
     let Some(kind) = world.kind(ty) else { return ("", vec![world.type_name(ty)]) };
     let members = match kind {
         TypeDefKind::Record(record) => record.fields.iter().map(|field| field.name.clone()).collect(),

@@ -1,13 +1,13 @@
 //! Compares a plugin with the world of its platform.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bellwether::Runtime;
 use bellwether::runtime::{ComponentInfo, FetchedComponent, GuestPolicy, ReadingTrial};
 use wit_bindgen_core::wit_parser::{WorldItem, WorldKey};
 
 use super::report::Report;
-use super::type_difference::first_difference;
+use super::type_difference::{Fit, first_difference};
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::world::{Function, Items, World};
@@ -19,15 +19,25 @@ pub(super) async fn check(
     platform: &World,
     component: &FetchedComponent,
     info: &ComponentInfo,
+    fit: Fit,
     report: &mut Report,
 ) -> Result<(), Failure> {
     let plugin = world_source::of_component(component, &ReadingTrial::within(settings.limits_for_trials()));
     let plugin = plugin.map_err(|why| Failure::new(status::UNUSABLE, format!("the component {why}")))?;
     report.tried = platform.functions(platform.exports()).len();
-    for Difference { what, in_world, in_plugin } in differences(platform, &plugin, &info.platform_imports().collect::<Vec<_>>()) {
+    let needed: Vec<_> = info.platform_imports().collect();
+    for Difference { what, in_world, in_plugin } in differences(platform, &plugin, &needed, fit) {
         report.difference(what, in_world, in_plugin);
     }
     if report.is_good() {
+        let older = differences(platform, &plugin, &needed, Fit::Exact);
+        report.remarks.extend(older.iter().map(|difference| ("older", format!("it {}", difference.what))));
+        if !older.is_empty() {
+            report.advise(
+                "`serve` takes this build: it leaves out what the build lacks, and answers 501 for a missing function. A platform in \
+                 Rust would refuse it, and so does --exact.",
+            );
+        }
         let runtime = settings.with_options(Runtime::builder()).compile_limits(settings.limits_for_trials()).build().await?;
         let tenant = runtime.unlisted_tenant("check", GuestPolicy::default())?;
         call::load(&runtime, &tenant, component.clone(), &plugin, &[]).await?;
@@ -35,9 +45,10 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// What is wrong with the exports of a plugin. Each text continues after "it".
-pub(crate) fn misfits(platform: &World, plugin: &World) -> Vec<String> {
-    let mut found: Vec<_> = differences(platform, plugin, &[]).into_iter().map(|difference| difference.what).collect();
+/// Why `serve` refuses a plugin that has these imports of its platform. Each text continues after "it".
+pub(crate) fn misfits(platform: &World, plugin: &World, needed: &[&str]) -> Vec<String> {
+    let mut found: Vec<_> =
+        differences(platform, plugin, needed, Fit::Grown).into_iter().map(|difference| difference.what).collect();
     let exported = by_name(plugin, plugin.exports());
     for name in platform.exports().keys().map(|key| platform.resolve.name_canonicalized_world_key(key)) {
         // Only the first was compared, and the linker could choose another.
@@ -60,17 +71,27 @@ struct Difference {
 const NOTHING: &str = "nothing";
 
 /// `needed` are the names of the plugin's imports that the runtime does not have.
-fn differences(platform: &World, plugin: &World, needed: &[&str]) -> Vec<Difference> {
+fn differences(platform: &World, plugin: &World, needed: &[&str], fit: Fit) -> Vec<Difference> {
     let (mut found, exported, imported) = (Vec::new(), by_name(plugin, plugin.exports()), by_name(platform, platform.imports()));
+    let has_function = |(key, item)| {
+        let present = exported.get(&platform.resolve.name_canonicalized_world_key(key)).and_then(|versions| versions.first());
+        let present: HashSet<_> = plugin.functions(present.copied()).iter().map(|it| &it.wit.name).collect();
+        platform.functions([(key, item)]).iter().any(|it| present.contains(&it.wit.name))
+    };
+    // A build without any function of the world is for another world, and not for an earlier version.
+    let may_lack = fit == Fit::Grown && platform.exports().iter().any(has_function);
     for (key, item) in platform.exports() {
-        for Gap { name, wanted, present, is_missing, place } in gaps(platform, (key, item), plugin, &exported, false) {
+        let gaps = gaps(platform, (key, item), plugin, &exported, false, fit);
+        // An interface in another version was not added later.
+        let is_wrong = |gap: &Gap| !(may_lack && gap.is_missing && gap.present == NOTHING);
+        for Gap { name, wanted, present, is_missing, place } in gaps.into_iter().filter(is_wrong) {
             let what =
                 if is_missing { format!("lacks the export `{name}`") } else { format!("exports `{name}` with another type") };
             found.push(Difference { what: what + &place, in_world: wanted, in_plugin: present });
         }
     }
     for (key, item) in plugin.imports().iter().filter(|(key, _)| needed.contains(&&*plugin.resolve.name_world_key(key))) {
-        for Gap { name, wanted, present, is_missing, place } in gaps(plugin, (key, item), platform, &imported, true) {
+        for Gap { name, wanted, present, is_missing, place } in gaps(plugin, (key, item), platform, &imported, true, fit) {
             let what =
                 format!("imports `{name}`{}", if is_missing { ", which the world does not offer" } else { " with another type" });
             found.push(Difference { what: what + &place, in_world: present, in_plugin: wanted });
@@ -101,7 +122,14 @@ struct Gap {
 
 /// What `offered` lacks of one import or export. The linker of wasmtime has the same rules: versions have to be compatible, and types have to
 /// have the same structure. It compares `async` only for imports.
-fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, offered: &ByName<'_>, is_import: bool) -> Vec<Gap> {
+fn gaps(
+    needs: &World,
+    (key, item): (&WorldKey, &WorldItem),
+    offers: &World,
+    offered: &ByName<'_>,
+    is_import: bool,
+    fit: Fit,
+) -> Vec<Gap> {
     let name = needs.resolve.name_canonicalized_world_key(key);
     let counterpart = offered.get(&name).and_then(|versions| versions.first()).copied();
     let (wanted, present) = (needs.functions([(key, item)]), offers.functions(counterpart));
@@ -131,7 +159,8 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
     let gap = |wanted: &Function<'_>| {
         let present = present.get(&wanted.wit.name).copied();
         // The world comes first, whichever side needs the function.
-        let place = present.and_then(|it| if is_import { first_difference(it, wanted) } else { first_difference(wanted, it) });
+        let place =
+            present.and_then(|it| if is_import { first_difference(it, wanted, fit) } else { first_difference(wanted, it, fit) });
         let has_kind = |present: Function<'_>| !is_import || wanted.wit.kind.is_async() == present.wit.kind.is_async();
         (place.is_some() || !present.copied().is_some_and(has_kind)).then(|| Gap {
             place: place.map_or_default(|place| format!(" ({place})")),
@@ -166,7 +195,8 @@ mod tests {
     /// What is wrong with a plugin whose world is the shop's with one change.
     fn after(from: &str, to: &str) -> Vec<String> {
         assert!(SHOP.contains(from), "{from}");
-        let found = differences(&World::of_text(SHOP), &World::of_text(&SHOP.replace(from, to)), &["stock", "supply"]);
+        let found =
+            differences(&World::of_text(SHOP), &World::of_text(&SHOP.replace(from, to)), &["stock", "supply"], Fit::Exact);
         found.into_iter().map(|difference| difference.what).collect()
     }
 
@@ -185,6 +215,37 @@ mod tests {
     }
 
     #[test]
+    fn world_can_gain_only_functions_and_what_is_optional() {
+        let misfits = |from: &str, to: &str| {
+            assert!(SHOP.contains(from), "{from}");
+            misfits(&World::of_text(&SHOP.replace(from, to)), &World::of_text(SHOP), &["stock"])
+        };
+        for (from, to) in [
+            ("{ total", "{ note: option<string>, total"),
+            ("show: string", "seat: option<string>, show: string, row: option<u8>"),
+            ("article: string", "article: string, shop: option<string>"),
+            ("price: func", "tax: func(); price: func"),
+            ("export pricing;", "export pricing; export more: interface { refund: func(); } import weather: func();"),
+        ] {
+            assert_eq!(misfits(from, to), [""; 0], "{to}");
+        }
+        for (from, to, told) in [
+            ("{ total", "{ tip: option<u8>, note: string, total", "has the field `note` only in the world"),
+            ("total: u32, kinds: list<kind>", "kinds: list<kind>, tip: option<u8>, total: u32", "where the plugin has `total`"),
+            ("total: u32", "total: option<u32>", "`order.total` is `option<u32>` in the world"),
+            ("total: u32, ", "", "has the field `total` only in the plugin"),
+            ("show: string", "show: string, seat: string", "the world has 2 parameters"),
+            ("show: string", "play: string, seat: option<string>", "the world has 2 parameters"),
+            ("food, book", "food, book, toy", "has the case `toy` only in the world"),
+            ("show: string)", "show: string) -> option<u8>", "only the world has a result"),
+            ("@1.2.0", "@2.0.0", "lacks the export `my:shop/pricing@2.0.0`"),
+            ("export sell: func(show: string); export pricing;", "export other: func();", "lacks the export `other`"),
+        ] {
+            assert!(matches!(&misfits(from, to)[..], [only] if only.contains(told)), "{to}: {:?}", misfits(from, to));
+        }
+    }
+
+    #[test]
     fn world_tells_resources_of_two_interfaces_apart() {
         let world = |of: &str| {
             let interfaces = "package my:shop; interface cash { resource account; } interface card { resource account; }";
@@ -193,7 +254,9 @@ mod tests {
             ))
         };
         let found = |of| {
-            differences(&world("cash"), &world(of), &["my:shop/cash", "my:shop/card", "account"]).into_iter().map(|it| it.what)
+            differences(&world("cash"), &world(of), &["my:shop/cash", "my:shop/card", "account"], Fit::Exact)
+                .into_iter()
+                .map(|it| it.what)
         };
         assert_eq!(found("cash").count(), 0);
         let pay =

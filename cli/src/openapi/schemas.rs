@@ -64,7 +64,8 @@ impl<'a> Schemas<'a> {
     }
 
     pub(super) fn problem(&mut self) -> Node {
-        let kinds = ["bad-request", "refused", "timeout", "trap"].map(|kind| format!("urn:bellwether:{kind}"));
+        let kinds = ["bad-request", "refused", "timeout", "trap", "not-implemented", "platform"]
+            .map(|kind| format!("urn:bellwether:{kind}"));
         let argument =
             json!({ "type": "string", "description": "The path of a wrong argument, such as `order.items[2].count`." });
         let properties = Node::of("type", json!({ "type": "string", "enum": kinds }))

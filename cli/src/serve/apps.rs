@@ -15,11 +15,12 @@ use tokio::sync::Semaphore;
 use tokio::task::{Id, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use super::admin::{Admin, AdminSettings};
 use super::guest::Guest;
 use super::listener::Address;
 use super::load::{Attempt, Read, Shared};
 use super::next_start::{self, NextStart};
-use super::plan::Plan;
+use super::plan::{Plan, PlannedGuest};
 use super::reload_report::{self, Report};
 use super::routes::Routes;
 use super::server::Server;
@@ -35,13 +36,13 @@ use crate::settings::{NamedStores, Settings};
 use crate::signals::Reloads;
 
 /// How often retired guests and former builds are looked at.
-const SWEEP: Duration = Duration::from_millis(100);
+pub(super) const SWEEP: Duration = Duration::from_millis(100);
 
 /// The size of the pool, which all guests share. It takes a seventh of the mappings that Linux gives a process.
 const POOLED_INSTANCES: u32 = 512;
 
 /// How long a start waits for the next build, once one is served.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(super) struct Apps<'a> {
     settings: &'a Settings,
@@ -58,6 +59,9 @@ pub(super) struct Apps<'a> {
     last_read: FixedSettings,
     next_start: Option<NextStart>,
     http: HttpConfig,
+    admin: Option<Arc<Admin>>,
+    /// The plans of that API at the start.
+    plans: BTreeMap<String, PlannedGuest>,
     tenants: Tenants,
     guests: BTreeMap<String, Guest>,
     /// Guests that a reload has taken out, until their requests have ended.
@@ -87,6 +91,7 @@ struct Accepted {
     plan: Plan,
     tenants: PlannedTenants,
     slots: BTreeMap<String, Arc<Slot>>,
+    admin: Option<AdminSettings>,
 }
 
 impl<'a> Apps<'a> {
@@ -107,16 +112,19 @@ impl<'a> Apps<'a> {
             plan.take_component_for_plugin(options)?;
         }
         let mut apps = Self { stores: Some(plan.stores), is_plugin, ..Self::new(settings, options, runtime, &plan) };
-        let routes = apps.load(plan, read, Some(PATIENCE)).await?;
+        let (routes, admin) = apps.load(plan, read, Some(PATIENCE)).await?;
+        if let Some(settings) = admin {
+            apps.admin = Some(Admin::start(settings, apps.shared.clone()).await?);
+        }
         let faults = apps.start_faults.take().unwrap_or_default();
-        if apps.guests.values().all(|guest| guest.slot.build().is_none()) {
+        if apps.admin.is_none() && apps.guests.values().all(|guest| guest.slot.build().is_none()) {
             first_of(faults)?;
         } else {
             for why in &faults {
                 warn_of(why, false);
             }
         }
-        if apps.guests.is_empty() {
+        if apps.guests.is_empty() && apps.admin.is_none() {
             output::note("the configuration has no `[[http.route]]`, so each request gets 404 until a reload adds one");
         }
         store::warn_of_refused_locks(apps.runtime(), &apps.guests).await;
@@ -128,7 +136,9 @@ impl<'a> Apps<'a> {
     pub(super) async fn try_start(settings: &'a Settings, config: Config, options: &'a Options) -> Result<Self, Failure> {
         let plan = Plan::new(settings, Some(&config), options, false)?;
         let mut apps = Self::new(settings, options, settings.trial_runtime(Some(config), &options.stages).await?, &plan);
-        apps.load(plan, None, None).await?;
+        if let (_, Some(admin)) = apps.load(plan, None, None).await? {
+            admin.check_worlds().await?;
+        }
         first_of(apps.start_faults.take().unwrap_or_default())?;
         Ok(apps)
     }
@@ -158,6 +168,8 @@ impl<'a> Apps<'a> {
             last_read: plan.fixed.clone(),
             next_start: None,
             http: plan.http.clone(),
+            admin: None,
+            plans: plan.admin.clone().map_or_default(|(_, plans)| plans),
             tenants: Tenants::default(),
             guests: BTreeMap::new(),
             retired: Vec::new(),
@@ -173,14 +185,25 @@ impl<'a> Apps<'a> {
         &self.shared.runtime
     }
 
+    pub(super) fn admin(&self) -> Option<&Arc<Admin>> {
+        self.admin.as_ref()
+    }
+
     /// Refuses guests that need another store than these.
     pub(super) fn check_stores(&self, named: NamedStores) -> Result<(), Failure> {
+        store::check(named, self.plans.iter(), &HttpConfig::default(), &self.listen)?;
         store::check(named, self.guests.iter().map(|(name, guest)| (name, &*guest.plan)), &self.http, &self.listen)
     }
 
     /// Applies the first plan, and waits for its builds. With `patience`, slow ones go on loading while others are served.
-    async fn load(&mut self, plan: Plan, read: Option<Read>, patience: Option<Duration>) -> Result<Routes, Failure> {
-        let (accepted, routes) = self.accept(plan).await?;
+    async fn load(
+        &mut self,
+        plan: Plan,
+        read: Option<Read>,
+        patience: Option<Duration>,
+    ) -> Result<(Routes, Option<AdminSettings>), Failure> {
+        let (mut accepted, routes) = self.accept(plan).await?;
+        let admin = accepted.admin.take();
         self.apply(accepted, read);
         let mut serves_one = false;
         while self.other_jobs > 0 || self.report.as_ref().is_some_and(|report| !report.is_complete()) {
@@ -192,7 +215,7 @@ impl<'a> Apps<'a> {
             serves_one = self.report.as_ref().is_some_and(|report| !report.changed_guests.is_empty());
         }
         self.report.take().iter_mut().for_each(Report::note_delay);
-        Ok(routes)
+        Ok((routes, admin))
     }
 
     /// Reloads on each request to do so, and serves the builds that have loaded. Returns when the terminal is closed.
@@ -224,7 +247,8 @@ impl<'a> Apps<'a> {
     /// Waits until no guest handles a request.
     pub(super) async fn wait_idle(&self) {
         let all = self.guests.values().chain(self.retired.iter().map(|(_, guest)| guest));
-        join_all(all.flat_map(Guest::builds).map(async |build| build.handler.wait_idle().await)).await;
+        let all = all.flat_map(Guest::builds).chain(self.admin.iter().flat_map(|admin| admin.builds()));
+        join_all(all.map(async |build| build.handler.wait_idle().await)).await;
     }
 
     async fn reload(&mut self, server: &Server) {
@@ -254,6 +278,7 @@ impl<'a> Apps<'a> {
         if !unapplied.is_empty() {
             let next = NextStart::of(&plan.fixed, self.next_start.as_ref(), settings, options).await?;
             store::check(plan.stores, &plan.guests, &plan.http, &self.listen)?;
+            store::check_plans(plan.stores, &plan, &self.listen)?;
             let caches = [self.runtime().caches(), next.runtime.caches()];
             pending_encryption::check(&unapplied, &caches, &self.guests, &self.http, &mut plan)?;
             self.next_start = Some(next);
@@ -269,8 +294,11 @@ impl<'a> Apps<'a> {
     async fn accept(&self, mut plan: Plan) -> Result<(Accepted, Routes), Failure> {
         if let Some(named) = self.stores {
             store::check(named, &plan.guests, &plan.http, &self.listen)?;
+            store::check_plans(named, &plan, &self.listen)?;
             store::mark_component(named, &mut plan, &self.listen);
         }
+        let admin = AdminSettings::of(&plan)?;
+        self.admin.iter().try_for_each(|running| running.check(admin.as_ref()))?;
         let tenants = self.tenants.prepare(&mut plan, self.runtime(), self.start_faults.is_some()).await?;
         let slots = plan.guests.iter().map(|(name, planned)| {
             let present = self.guests.get(name).filter(|guest| guest.can_follow(planned));
@@ -278,7 +306,7 @@ impl<'a> Apps<'a> {
         });
         let slots = slots.collect();
         match Routes::new(&plan, &slots, &tenants, self.runtime(), &self.listen, self.options) {
-            Ok(routes) => Ok((Accepted { plan, tenants, slots }, routes)),
+            Ok(routes) => Ok((Accepted { plan, tenants, slots, admin }, routes)),
             Err(why) => {
                 tenants.discard().await;
                 Err(why)
@@ -287,9 +315,12 @@ impl<'a> Apps<'a> {
     }
 
     /// `read` is the component of the command line.
-    fn apply(&mut self, Accepted { plan, mut tenants, slots }: Accepted, mut read: Option<Read>) {
+    fn apply(&mut self, Accepted { plan, mut tenants, slots, admin }: Accepted, mut read: Option<Read>) {
         let mut report = self.report.take().unwrap_or_else(Report::new);
         self.note_settings(&plan, &mut report);
+        if let Some((running, settings)) = self.admin.as_ref().zip(admin) {
+            running.apply(settings, self.shared.clone());
+        }
         for stages in self.tenants.apply(&mut tenants, &plan) {
             self.await_stages(stages);
         }

@@ -28,13 +28,17 @@ pub(super) struct Call<'a> {
 }
 
 impl Call<'_> {
-    pub(super) async fn make<B>(self, plugin: &HttpGuest, api: &ServedApi, request: Request<B>) -> Response<ResponseBody>
+    pub(super) async fn make<B>(self, plugin: &HttpGuest, api: &ServedApi, mut request: Request<B>) -> Response<ResponseBody>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
     {
         // One search then finds both the trace and the lines.
         let of_trace = self.begins_trace.then(|| traces::ids(None)).flatten();
         let id = of_trace.map_or_else(new_id, |ids| ids.trace_id().to_string());
+        if let (Some(backend), Ok(id)) = (&self.app.backend, HeaderValue::try_from(&id)) {
+            let platform = backend.for_call((CALL_ID, id), request.headers());
+            request.extensions_mut().insert(platform);
+        }
         let function = api.function_at(request.uri().path());
         // With this level, each line of the log has the fields of the span.
         let span = tracing::error_span!("plugin_call", call_id = %id, function = function.map(display));

@@ -50,6 +50,8 @@ pub(super) fn count<B>(app: &App, function: Option<&Arc<str>>, response: &Respon
         200 if response.extensions().get::<PluginErr>().is_some() => "err",
         200 => "ok",
         429 | 503 => "refused",
+        501 => "not-implemented",
+        502 => "platform",
         504 => "timeout",
         500.. => "trap",
         _ => "bad-request",

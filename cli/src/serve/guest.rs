@@ -172,11 +172,10 @@ fn is_idle(build: &Build) -> bool {
 /// The part of a planned policy that can apply now, and the first fault of the rest. `former` is the policy of a build that is served.
 /// No right stays that the plan withdraws.
 fn usable(plan: &PlannedGuest, former: Option<&GuestPolicy>) -> (GuestPolicy, Result<(), Failure>) {
-    let (mut policy, secrets) = (plan.policy.clone(), plan.policy.check_secrets().map_err(Error::from));
-    if secrets.is_err() {
+    let (mut policy, mut fault) = (plan.policy.clone(), plan.check_secrets());
+    if policy.check_secrets().is_err() {
         policy = policy.with_values_of(former.unwrap_or(&GuestPolicy::default()));
     }
-    let mut fault = plan.tokens.clone().map(drop).and(secrets.map_err(Failure::from));
     let Some(former) = former else { return (policy, fault) };
     for missing in policy.grant.directories.extract_if(.., |it| !former.grant.directories.contains(it) && is_missing(it)) {
         let why = format!("{} has {}, which is no directory: create it first", plan.setting("directory"), missing.host.display());

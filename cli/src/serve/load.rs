@@ -13,10 +13,9 @@ use tokio::sync::Semaphore;
 
 use super::file_version::FileVersion;
 use super::plan::PlannedGuest;
-use super::plugin::{self, ServedApi};
+use super::plugin::{self, ServedApi, ServedWorld};
 use super::stages::StageLoad;
 use crate::failure::{Failure, status};
-use crate::world::World;
 use crate::world_source::WorldOptions;
 use crate::{json_log, output};
 
@@ -35,6 +34,7 @@ pub(super) struct Build {
 struct Content {
     component: ComponentDigest,
     world: Option<(WorldOptions, ComponentDigest)>,
+    has_backend: bool,
 }
 
 /// Where a component came from, and what that place had then.
@@ -111,6 +111,16 @@ impl Read {
     }
 }
 
+impl Build {
+    /// Waits until its last request has ended. Nothing else may keep it.
+    pub(super) async fn retire(self: Arc<Self>) {
+        while Arc::strong_count(&self) > 1 {
+            tokio::time::sleep(super::apps::SWEEP).await;
+        }
+        self.handler.wait_idle().await;
+    }
+}
+
 impl Attempt {
     pub(super) fn failed(origin: Origin, why: Failure) -> Self {
         Self { origin, trial: None, result: Err(why) }
@@ -128,9 +138,14 @@ impl Load {
     /// Notes in `attempt` what it has tried.
     async fn load(&self, read: Option<Read>, attempt: &mut Attempt) -> Result<Arc<Build>, Failure> {
         let Self { shared, plan, .. } = self;
-        let (world, world_digest) = plan.read_world().await?.unzip();
+        let world = plan.read_world().await?;
+        let world_digest = world.as_ref().map(|world| world.digest);
         let trial_of = |component| Trial {
-            content: Content { component, world: plan.world.as_ref().map(|world| world.place.clone()).zip(world_digest) },
+            content: Content {
+                component,
+                world: plan.world.as_ref().map(|world| world.place.clone()).zip(world_digest),
+                has_backend: plan.imports.is_some(),
+            },
             policy: plan.policy.clone(),
             next_start: shared.next_start.as_ref().map(|(number, _)| *number),
         };
@@ -179,7 +194,7 @@ impl Load {
     async fn build(
         &self,
         component: FetchedComponent,
-        world: Option<Arc<World>>,
+        world: Option<Arc<ServedWorld>>,
         content: &Content,
     ) -> Result<Arc<Build>, Failure> {
         let (Self { shared, plan, tenant, .. }, kept) =
@@ -194,11 +209,11 @@ impl Load {
         let policy =
             without_missing_directories(plan.configured.as_ref().map_or(tenant.id(), |guest| guest.name()), &plan.policy);
         // The build has to start within its new limits, which its own tenant may not have yet. This also keeps its code compiled.
-        let _tried = try_start(tenant.id(), policy.clone(), tried_api, component.clone(), &shared.runtime)
+        let _tried = try_start(tenant.id(), policy.clone(), tried_api, component.clone(), &shared.runtime, true)
             .await
             .map_err(|why| with_remedy(why, !plan.is_plugin, &component))?;
         if let Some((_, runtime)) = &shared.next_start {
-            let tried = try_start(tenant.id(), policy, tried_api, component.clone(), runtime).await.map_err(Failure::from);
+            let tried = try_start(tenant.id(), policy, tried_api, component.clone(), runtime, false).await.map_err(Failure::from);
             tried.map_err(|why| {
                 Failure::new(why.status(), format!("with the edited `[code]`, the next start would fail: {why}"))
             })?;
@@ -206,7 +221,7 @@ impl Load {
         if let Some(kept) = kept {
             return Ok(Arc::clone(kept));
         }
-        let handler = with_output(&load_untried(tenant, api.as_ref(), component).await?, plan);
+        let handler = with_output(&load_untried(&shared.runtime, true, tenant, api.as_ref(), component).await?, plan);
         Ok(Arc::new(Build { handler, api, may_use_store, content: content.clone() }))
     }
 }
@@ -251,17 +266,24 @@ async fn try_start(
     api: Option<&ServedApi>,
     component: FetchedComponent,
     runtime: &Runtime,
+    serves: bool,
 ) -> Result<HttpGuest, Error> {
     let tenant = runtime.unlisted_tenant(name, policy)?;
-    let handler = load_untried(&tenant, api, component.clone()).await?;
+    let handler = load_untried(runtime, serves, &tenant, api, component.clone()).await?;
     handler.replace_async(component).await?;
     Ok(handler)
 }
 
-async fn load_untried(tenant: &Tenant, api: Option<&ServedApi>, component: FetchedComponent) -> Result<HttpGuest, Error> {
+async fn load_untried(
+    runtime: &Runtime,
+    serves: bool,
+    tenant: &Tenant,
+    api: Option<&ServedApi>,
+    component: FetchedComponent,
+) -> Result<HttpGuest, Error> {
     let source = ComponentSource::from(component).without_trial_start();
     match api {
-        Some(api) => Box::pin(api.load(tenant, source)).await,
+        Some(api) => Box::pin(api.load(runtime, serves, tenant, source)).await,
         None => tenant.load_http(source).await,
     }
 }

@@ -6,8 +6,10 @@ use std::time::Duration;
 use bellwether::config::TrustedProxy;
 use bellwether::runtime::ComponentDigest;
 use clap::Args;
+use futures_util::future::join_all;
 use rustix::process::Signal;
 
+pub(crate) use self::admin::DOCUMENT as ADMIN_DOCUMENT;
 use self::apps::Apps;
 pub(crate) use self::check::check_config;
 use self::listener::{Address, Listener};
@@ -25,7 +27,9 @@ use crate::{output, time};
 mod access;
 mod access_log;
 mod activity;
+mod admin;
 mod apps;
+mod backend;
 mod call;
 mod call_metrics;
 mod capacity;
@@ -65,6 +69,8 @@ mod wording;
 /// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. The lines of each begin
 /// with `[NAME]`, and a request that the quotas of its tenant refuse gets the status 429. A guest whose build does not load answers 503.
 ///
+/// With `[admin]` in the configuration, a backend adds tenants and uploads their plugins while this runs.
+///
 /// Guests with locks or caches need a store, even `memory:`. Only a component that is served on loopback or a Unix socket needs none.
 ///
 /// On SIGTERM and Ctrl-C, no new connections are accepted, and the requests that have begun are answered. SIGHUP applies the tokens,
@@ -97,6 +103,14 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     world: WorldOptions,
+
+    /// The backend that answers the imports of that world: `http://HOST:PORT`, or `unix:PATH`.
+    #[arg(long, value_name = "URL", requires = "world")]
+    imports: Option<String>,
+
+    /// The file with the bearer token for that backend.
+    #[arg(long, value_name = "FILE", requires = "imports")]
+    imports_token_file: Option<PathBuf>,
 
     /// Loads components again when their files change, or their tags in a registry. Requests that have begun end with the old ones, and responses in the HTTP cache stay there
     /// until they expire.
@@ -196,7 +210,9 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     };
     let listener = Listener::bind(listen).map_err(cannot)?;
     let status = format!("listening on {}", listener.url().map_err(cannot)?);
-    let server = Server::start(listener, connections, routes, readiness, options);
+    let of_admin = apps.admin().map(admin::Admin::bind).transpose()?;
+    let server = Server::start(listener, connections, routes, readiness, options, apps.admin().cloned());
+    let of_admin = of_admin.map(|listener| server.start_admin(listener));
     output::note(&status);
     tokio::spawn(apps.runtime().report_keys());
     systemd::ready(&status);
@@ -214,7 +230,8 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
         let _ = tokio::time::timeout(delay, signals.next()).await;
     }
     let ending = async {
-        server.drain(if is_rollout { LINGER } else { Duration::ZERO }).await;
+        let linger = if is_rollout { LINGER } else { Duration::ZERO };
+        join_all(of_admin.iter().chain([&server]).map(|server| server.drain(linger))).await;
         apps.wait_idle().await;
     };
     let ended = tokio::select! {

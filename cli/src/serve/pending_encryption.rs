@@ -23,6 +23,11 @@ pub(super) fn check(
     plan: &mut Plan,
 ) -> Result<(), Failure> {
     for (setting, cache) in unapplied.iter().filter_map(|setting| Some((setting, cache_of(setting)?))) {
+        // Its tenants can have any cache.
+        for planned in plan.admin.iter_mut().flat_map(|(_, plans)| plans.values_mut()) {
+            let why = format!("`{setting}` needs a restart: until then, a new plugin or right would store values without it");
+            planned.hold = Some(Failure::new(status::CONFIG, why));
+        }
         for (name, guest) in &mut plan.guests {
             let policy = &guest.policy;
             let differs = |cache: &str| !policy.route_caches(running).encrypts_like(&policy.route_caches(edited), cache);

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bellwether::config::{BearerTokens, Config, ConfiguredGuest, FixedSettings, HttpConfig, HttpRoute};
+use bellwether::config::{
+    AdminConfig, BearerTokens, Config, ConfiguredGuest, FixedSettings, HttpConfig, HttpRoute, ImportsConfig,
+};
 use bellwether::oci::Registries;
 use bellwether::runtime::{CallLimits, ComponentDigest, ComponentSource, GuestPolicy};
 use tokio::sync::OnceCell;
 
+use super::plugin::ServedWorld;
 use super::{Options, capacity};
 use crate::failure::{Failure, status};
 use crate::settings::{self, NamedStores, Settings};
-use crate::world::World;
 use crate::world_source::WorldOptions;
 use crate::{output, registries, run};
 
@@ -23,14 +25,19 @@ pub(super) struct Plan {
     pub(super) guests: BTreeMap<String, PlannedGuest>,
     pub(super) fixed: FixedSettings,
     pub(super) stores: NamedStores,
+    /// The admin API, and each of its plans as a guest without a component.
+    pub(super) admin: Option<(AdminConfig, BTreeMap<String, PlannedGuest>)>,
 }
 
+#[derive(Clone)]
 pub(super) struct PlannedGuest {
     /// `None` for a component of the command line.
     pub(super) configured: Option<ConfiguredGuest>,
     /// The id of its tenant.
     pub(super) tenant: String,
     pub(super) file: PathBuf,
+    /// Its component in messages.
+    pub(super) title: String,
     /// The digest of the command line.
     sha256: Option<ComponentDigest>,
     pub(super) registries: Registries,
@@ -42,6 +49,7 @@ pub(super) struct PlannedGuest {
     has_route: bool,
     /// The world of the platform, which a plugin has to fit.
     pub(super) world: Option<Arc<PlannedWorld>>,
+    pub(super) imports: Option<ImportsConfig>,
     pub(super) tokens: Result<Option<BearerTokens>, Failure>,
     /// Why no new build may serve.
     pub(super) hold: Option<Failure>,
@@ -53,7 +61,7 @@ pub(super) struct PlannedGuest {
 pub(super) struct PlannedWorld {
     pub(super) place: WorldOptions,
     is_configured: bool,
-    read: OnceCell<Result<(Arc<World>, ComponentDigest), Failure>>,
+    read: OnceCell<Result<Arc<ServedWorld>, Failure>>,
 }
 
 impl Plan {
@@ -71,10 +79,10 @@ impl Plan {
         let registries = registries::for_user(config.map(Config::registries).cloned().unwrap_or_default());
         let routes = config.iter().flat_map(|config| &config.http().routes);
         let kinds: BTreeMap<_, _> = routes.map(|route| (route.guest(), route.is_plugin())).collect();
-        let (mut guests, mut worlds) = (BTreeMap::new(), BTreeMap::new());
-        for name in http.routes.iter().map(HttpRoute::guest).collect::<BTreeSet<_>>() {
-            let component = options.component.as_deref().unwrap_or(Path::new(name));
-            let configured = settings.guest_in(config, component)?;
+        let imports = options.imports.as_deref().map(|url| ImportsConfig::new(url, options.imports_token_file.as_deref()));
+        let imports = imports.transpose().map_err(|why| Failure::usage(format!("--imports {why}")))?;
+        let mut worlds = BTreeMap::new();
+        let mut planned = |name: &str, component: &Path, configured: Option<ConfiguredGuest>| {
             options.rights.warn_of_replaced(configured.as_ref());
             let policy = settings::policy_of(config, configured.as_ref());
             let limits = with_http_limits(policy.get_call_limits(), &http, options).http_concurrency(concurrency);
@@ -88,9 +96,12 @@ impl Plan {
                 (Some(file), _) => BearerTokens::read(file).map(Some),
                 (None, guest) => guest.as_ref().map_or(Ok(None), ConfiguredGuest::tokens),
             };
-            let guest = PlannedGuest {
+            let file = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
+            PlannedGuest {
+                imports: imports.as_ref().or(configured.as_ref().and_then(ConfiguredGuest::imports)).cloned(),
+                title: file.display().to_string(),
                 tenant: configured.as_ref().map_or(name, ConfiguredGuest::tenant_id).to_owned(),
-                file: configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned(),
+                file,
                 configured,
                 sha256: options.sha256,
                 registries: registries.clone(),
@@ -102,12 +113,23 @@ impl Plan {
                 tokens: tokens.map_err(Failure::from),
                 hold: None,
                 missing_store: None,
-            };
+            }
+        };
+        let mut guests = BTreeMap::new();
+        for name in http.routes.iter().map(HttpRoute::guest).collect::<BTreeSet<_>>() {
+            let component = options.component.as_deref().unwrap_or(Path::new(name));
+            let guest = planned(name, component, settings.guest_in(config, component)?);
             guest.check_kind(options)?;
             guests.insert(name.to_owned(), guest);
         }
+        let admin = config.and_then(Config::admin).filter(|_| options.component.is_none()).map(|admin| {
+            let plan = |(name, plan): (&String, &ConfiguredGuest)| {
+                (name.clone(), PlannedGuest { is_plugin: true, ..planned(name, Path::new(""), Some(plan.clone())) })
+            };
+            (admin.clone(), admin.plans.iter().map(plan).collect())
+        });
         let fixed = config.map(Config::fixed_settings).cloned().unwrap_or_default();
-        Ok(Self { http, guests, fixed, stores: settings.named_stores(config) })
+        Ok(Self { http, guests, fixed, stores: settings.named_stores(config), admin })
     }
 
     /// Serves the component of the command line as a plugin, unless a route says that it is a handler.
@@ -131,6 +153,21 @@ impl PlannedGuest {
         Ok(())
     }
 
+    /// A plugin of a tenant that has this plan.
+    pub(super) fn for_plugin(&self, tenant: &str, plugin: &str, file: PathBuf, digest: ComponentDigest) -> Self {
+        let configured = self.configured.as_ref().map(|plan| plan.for_plugin(tenant, plugin, file.clone(), digest));
+        Self { configured, tenant: tenant.to_owned(), file, title: format!("{tenant}/{plugin}"), ..self.clone() }
+    }
+
+    /// Refuses a token or a secret that could not be read.
+    pub(super) fn check_secrets(&self) -> Result<(), Failure> {
+        self.tokens.as_ref().map_err(Failure::clone)?;
+        self.policy.check_secrets().map_err(bellwether::Error::from)?;
+        let Some(Err(why)) = self.imports.as_ref().map(|imports| &imports.token) else { return Ok(()) };
+        let setting = if self.configured.is_some() { self.setting("imports.token") } else { "--imports-token-file".to_owned() };
+        Err(Failure::new(status::CONFIG, format!("{setting}: {why}")))
+    }
+
     pub(super) fn pin(&self) -> Option<ComponentDigest> {
         self.configured.as_ref().and_then(ConfiguredGuest::sha256).or(self.sha256)
     }
@@ -144,6 +181,7 @@ impl PlannedGuest {
         let world = |plan: &Self| plan.world.as_ref().map(|world| world.place.clone());
         let stages = |plan: &Self| plan.configured.as_ref().map(|guest| guest.stages().to_vec());
         (&self.file, self.pin(), &self.policy, &self.hold) == (&other.file, other.pin(), &other.policy, &other.hold)
+            && self.imports.is_some() == other.imports.is_some()
             && (world(self), stages(self)) == (world(other), stages(other))
     }
 
@@ -154,18 +192,17 @@ impl PlannedGuest {
 
     /// The whole name of one of its settings.
     pub(super) fn setting(&self, field: &str) -> String {
-        self.configured.as_ref().map_or_else(|| format!("`guest.{field}`"), |guest| format!("`guests.{}.{field}`", guest.name()))
+        self.configured.as_ref().map_or_else(|| format!("`guest.{field}`"), |guest| format!("`{}.{field}`", guest.table()))
     }
 
-    /// Its world, and the digest of that world's files.
-    pub(super) async fn read_world(&self) -> Result<Option<(Arc<World>, ComponentDigest)>, Failure> {
+    pub(super) async fn read_world(&self) -> Result<Option<Arc<ServedWorld>>, Failure> {
         let Some(world) = &self.world else { return Ok(None) };
         let read = world.read.get_or_init(async || {
             let place = world.place.clone();
             let read = tokio::task::spawn_blocking(move || place.read(false)).await;
             let read = read.map_err(|why| Failure::system("cannot read the world", &why))??;
             let (world, files) = read.ok_or_else(|| Failure::usage("no world is named"))?;
-            Ok((Arc::new(world), files.digest()))
+            Ok(Arc::new(ServedWorld::new(world, files.digest())))
         });
         read.await.clone().map(Some).map_err(|why| match &self.configured {
             Some(guest) if world.is_configured => WorldOptions::refusal_for(guest, &why),

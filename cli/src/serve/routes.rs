@@ -17,8 +17,9 @@ use serde_json::json;
 
 use super::Options;
 use super::access::Access;
+use super::backend::Backend;
 use super::listener::Address;
-use super::plan::Plan;
+use super::plan::{Plan, PlannedGuest};
 use super::plugin::ServedApi;
 use super::request_record::AnyBody;
 use super::slot::Slot;
@@ -51,11 +52,32 @@ pub(super) struct App {
     pub(super) timeout: Duration,
     /// A cache of responses.
     pub(super) cache: Option<HttpCacheLayer>,
+    pub(super) backend: Option<Arc<Backend>>,
     access: Access,
     pub(super) is_plugin: bool,
 }
 
 impl App {
+    pub(super) fn new(
+        route: &HttpRoute,
+        guest: &PlannedGuest,
+        slot: &Arc<Slot>,
+        access: Access,
+        cache: Option<HttpCacheLayer>,
+    ) -> Self {
+        Self {
+            route: route.clone(),
+            path: route.path(),
+            name: route.guest().into(),
+            slot: Arc::clone(slot),
+            timeout: guest.policy.get_call_limits().http_response,
+            cache,
+            backend: guest.imports.as_ref().and_then(|imports| Backend::new(imports, &guest.tenant)),
+            access,
+            is_plugin: guest.is_plugin,
+        }
+    }
+
     /// The response to a request that may not reach the guest. Any other request is readied for the guest. The response is boxed,
     /// because each request would copy its room.
     pub(super) fn refusal<B>(&self, request: &mut Request<B>) -> Option<Box<Response<AnyBody>>> {
@@ -84,7 +106,7 @@ impl App {
             return None;
         }
         let security = if matches!(self.access, Access::Token(_)) { json!([{ "token": [] }]) } else { json!([]) };
-        let parts = api.api.document(&self.path, &security);
+        let parts = api.api().document(&self.path, &security);
         let length = parts.iter().map(Bytes::len).sum::<usize>();
         let mut response = Response::new(StreamBody::new(stream::iter(parts.map(|part| Ok(Frame::data(part))))).boxed_unsync());
         response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
@@ -107,26 +129,23 @@ impl Routes {
         for route in &config.routes {
             let (Some(guest), Some(slot)) = (plan.guests.get(route.guest()), slots.get(route.guest())) else { continue };
             let open = |name| options.cache.open(&guest.policy.route_caches(&runtime.caches()), config, name);
-            let app = App {
-                route: route.clone(),
-                path: route.path(),
-                name: route.guest().into(),
-                slot: Arc::clone(slot),
-                timeout: guest.policy.get_call_limits().http_response,
-                // A tenant that could not be added may have no keys, and its guests get no build.
-                cache: route.cache().filter(|_| !tenants.faults.contains_key(&guest.tenant)).map(open).transpose()?,
-                access: Access::of_route(guest, route, listen, options.allow_anonymous || config.allow_anonymous)?,
-                is_plugin: guest.is_plugin,
-            };
-            apps.insert(route, Arc::new(app));
+            // A tenant that could not be added may have no keys, and its guests get no build.
+            let cache = route.cache().filter(|_| !tenants.faults.contains_key(&guest.tenant)).map(open).transpose()?;
+            let access = Access::of_route(guest, route, listen, options.allow_anonymous || config.allow_anonymous)?;
+            apps.insert(route, Arc::new(App::new(route, guest, slot, access, cache)));
         }
         Ok(Self {
             apps,
-            has_plugins: plan.guests.is_empty() || plan.guests.values().any(|guest| guest.is_plugin),
+            has_plugins: plan.admin.is_some() || plan.guests.is_empty() || plan.guests.values().any(|guest| guest.is_plugin),
             trusted_proxies: [&config.trusted_proxies[..], &options.trusted_proxy].concat(),
             idle_timeout: options.idle_timeout.or(config.idle_timeout).unwrap_or(IDLE_TIMEOUT),
             shutdown_delay: options.shutdown_delay.or(config.shutdown_delay).unwrap_or_default(),
         })
+    }
+
+    /// The same settings of the server.
+    pub(super) fn without_guests(&self) -> Self {
+        Self { apps: RouteTable::default(), trusted_proxies: Vec::new(), ..*self }
     }
 
     pub(super) fn for_metrics(&self) -> GuestStates {

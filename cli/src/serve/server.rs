@@ -17,6 +17,7 @@ use tracing::Instrument as _;
 
 use super::access_log::AccessLog;
 use super::activity::{Activity, Watched, WatchedStream};
+use super::admin::{self, Admin};
 use super::call::{self, Call};
 use super::forwarded::Peer;
 use super::listener::{Accepted, Listener};
@@ -24,7 +25,7 @@ use super::request_record::{AnyBody, RecordedBody, RequestRecord};
 use super::routes::{App, Routes, boxed, plain_response};
 use super::unread_body::RequestBody;
 use super::{Options, call_metrics, request_metrics, request_trace};
-use crate::metrics::Readiness;
+use crate::metrics::{GuestStates, Readiness};
 
 /// The most requests at once on a connection of HTTP/2.
 const STREAMS: u32 = 200;
@@ -36,12 +37,19 @@ const STREAM_WINDOW: u32 = 64 << 10;
 /// window. So unread uploads cannot use it up, and one upload cannot end the connection, even with a frame for each byte.
 const CONNECTION_WINDOW: u32 = 2 * 256 * STREAM_WINDOW + STREAMS * STREAM_WINDOW;
 
+/// The most connections to the admin API. The open files that guests leave free have room for them.
+const ADMIN_CONNECTIONS: usize = 32;
+
 pub(super) struct Server {
     routes: RwLock<Arc<Routes>>,
     access_log: Option<AccessLog>,
     has_metrics: bool,
     /// Whether the log gets the stacks of traps.
     explains: bool,
+    /// Its tenants have routes too.
+    admin: Option<Arc<Admin>>,
+    /// Whether this is the server of the admin API, which reaches no guest.
+    is_for_admin: bool,
     readiness: Readiness,
     http: auto::Builder<TokioExecutor>,
     /// Gets the argument of [`Server::drain`]. The listener and each connection have a receiver.
@@ -63,6 +71,7 @@ impl Server {
         routes: Routes,
         readiness: Readiness,
         options: &Options,
+        admin: Option<Arc<Admin>>,
     ) -> Arc<Self> {
         request_metrics::describe();
         call_metrics::describe();
@@ -78,15 +87,47 @@ impl Server {
             access_log: options.access_log.then(AccessLog::start),
             has_metrics: options.metrics.is_served(),
             explains: options.explain,
+            admin,
+            is_for_admin: false,
             readiness,
             http,
             draining,
         });
         // Weak, because the access log writes its last lines when the server is dropped.
         let shown = Arc::downgrade(&server);
-        server.readiness.show_guests(move || shown.upgrade().map_or_default(|server| server.routes().for_metrics()));
+        server.readiness.show_guests(move || shown.upgrade().map_or_default(|server| server.for_metrics()));
         tokio::spawn(Arc::clone(&server).accept(listener, connections, of_listener));
         server
+    }
+
+    /// Starts a second server for the admin API. Its requests are neither counted nor logged among those of guests.
+    pub(super) fn start_admin(&self, listener: Listener) -> Arc<Self> {
+        let (draining, of_listener) = watch::channel(None);
+        let server = Arc::new(Self {
+            routes: RwLock::new(Arc::new(self.routes().without_guests())),
+            access_log: None,
+            has_metrics: false,
+            explains: false,
+            admin: self.admin.clone(),
+            is_for_admin: true,
+            readiness: self.readiness.clone(),
+            http: self.http.clone(),
+            draining,
+        });
+        tokio::spawn(Arc::clone(&server).accept(listener, ADMIN_CONNECTIONS, of_listener));
+        server
+    }
+
+    fn for_metrics(&self) -> GuestStates {
+        self.routes().for_metrics().into_iter().chain(self.admin.iter().flat_map(|admin| admin.for_metrics())).collect()
+    }
+
+    fn find<B>(&self, routes: &Routes, request: &Request<B>) -> Option<Arc<App>> {
+        match (&self.admin, admin::plugin_at(request.uri().path())) {
+            (Some(_), _) if self.is_for_admin => None,
+            (Some(admin), Some((tenant, plugin))) => admin.app(tenant, plugin),
+            _ => routes.find(request).cloned(),
+        }
     }
 
     pub(super) fn routes(&self) -> Arc<Routes> {
@@ -204,7 +245,7 @@ impl Connection {
         let (Server { access_log, has_metrics, .. }, routes) = (&*self.server, self.server.routes());
         let (is_http1, fits) = (request.version() != Version::HTTP_2, HeadLimits::admit(request.headers()));
         let client = self.peer.mark(&mut request, &routes.trusted_proxies);
-        let app = routes.find(&request).cloned();
+        let app = self.server.find(&routes, &request);
         let begins_trace = app.as_ref().is_some_and(|app| app.is_plugin) && !request.headers().contains_key("traceparent");
         let (span, trace) = request_trace::begin(&mut request, client, app.as_ref().map(|app| app.path.as_str()));
         let log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
@@ -218,9 +259,13 @@ impl Connection {
             None => Err(Box::new(routes.not_found())),
             Some(app) => app.refusal(&mut request).map_or(Ok(app), Err),
         };
-        let (request, watch) = self.activity.begin(request.map(|body| RequestBody::new(body, is_plugin)));
+        let (request, watch) =
+            self.activity.begin(request.map(|body| RequestBody::new(body, is_plugin || self.server.is_for_admin)));
         async move {
             let mut response = match app {
+                _ if let Some(admin) = self.server.admin.as_ref().filter(|_| self.server.is_for_admin && fits) => {
+                    Box::pin(admin.answer(request)).await
+                }
                 Ok(app) => self.server.ask(&app, request, begins_trace).instrument(span).await,
                 Err(refusal) => *refusal,
             };

@@ -61,10 +61,15 @@ pub(super) fn of_platform(former: StageLoad, runtime: Runtime, builder: RuntimeB
     load.boxed().shared()
 }
 
+/// A tenant's stage in messages.
+pub(super) fn title(stage: &str, tenant: &str) -> String {
+    format!("the stage {stage} of {tenant}")
+}
+
 pub(super) fn of_tenant(former: StageLoad, tenant: Tenant, planned: Vec<ConfiguredStage>, registries: Registries) -> StageLoad {
     let load = async move {
         let (mut former, mut loaded) = (former.await.own.clone(), LoadedStages::default());
-        let title = |stage: &ConfiguredStage| format!("the stage {} of {}", stage.name(), tenant.id());
+        let title = |stage: &ConfiguredStage| title(stage.name(), tenant.id());
         for (stage, _) in former.extract_if(.., |(stage, _)| planned.iter().all(|other| other.name() != stage.name())) {
             loaded.removed.extend(tenant.remove_stage(stage.name()).ok().map(|()| title(&stage)));
         }

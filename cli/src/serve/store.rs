@@ -36,6 +36,11 @@ pub(super) fn check<'a>(
     guests.into_iter().find_map(refusal).map_or(Ok(()), Err)
 }
 
+/// The same for the plans of the admin API.
+pub(super) fn check_plans(named: NamedStores, plan: &Plan, listen: &Address) -> Result<(), Failure> {
+    check(named, plan.admin.iter().flat_map(|(_, plans)| plans), &HttpConfig::default(), listen)
+}
+
 /// A component of the command line gets locks and caches without asking, so only its imports say whether it needs a store.
 pub(super) fn mark_component(named: NamedStores, plan: &mut Plan, listen: &Address) {
     for (name, guest) in plan.guests.iter_mut().filter(|(_, guest)| guest.configured.is_none()) {

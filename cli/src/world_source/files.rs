@@ -68,7 +68,7 @@ impl WorldOptions {
     /// The failure of a guest's world, in the words of the configuration.
     pub(crate) fn refusal_for(guest: &ConfiguredGuest, why: &Failure) -> Failure {
         let why = why.to_string().replace("--world-name", "`world_name`").replace("--world", "`world`");
-        Failure::new(status::CONFIG, format!("`guests.{}.world`: {why}", guest.name()))
+        Failure::new(status::CONFIG, format!("`{}.world`: {why}", guest.table()))
     }
 
     /// `None` without the option. `unstable` says whether items with `@unstable` count: `bindgen!` has them, the tools for guests do not.

@@ -13,7 +13,7 @@ use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
 use super::store::ConfiguredStore;
 use super::units::{OrNone, Size, Time};
-use super::{BearerTokens, Config, ConfiguredStage, FixedSettings, RouteTable, file, isolation, tenants};
+use super::{BearerTokens, Config, ConfiguredStage, FixedSettings, ImportsConfig, RouteTable, admin, file, isolation, tenants};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
@@ -104,14 +104,28 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     tenants::share_settings(&mut guests, &file.guests)?;
     let http = http_config(file.http, &guests, resolve)?;
+    let admin = admin::admin(file.admin, &file.plans, &guest_policy, resolve)?;
+    if admin.is_some() {
+        admin::check_guests(&guests, &http.routes)?;
+    }
     isolation::check_prefixes(&guests, &http.routes)?;
     isolation::check_tokens(&guests)?;
     if guest_policy.keyring.is_some() && !matches!(runtime.configured_caches.encryption, Some(Some(_))) {
         isolation::check_encryption(&guests, &http.routes)?;
+        admin.iter().try_for_each(|admin| isolation::check_encryption(&admin.plans, &[]))?;
     }
     isolation::mark_shared_prefixes(&mut guests);
     tenants::complete(&mut guests, own_stages)?;
-    Ok(Config { runtime: runtime.registries(registries), store: configured, lock_store, guest_policy, guests, http, fixed })
+    Ok(Config {
+        runtime: runtime.registries(registries),
+        store: configured,
+        lock_store,
+        guest_policy,
+        guests,
+        http,
+        admin,
+        fixed,
+    })
 }
 
 fn http_config(
@@ -253,6 +267,7 @@ fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Re
         ("guest.shared_prefix", guest.shared_prefix.is_some()),
         ("guest.token", guest.token.is_some()),
         ("guest.world", guest.world.is_some()),
+        ("guest.imports", guest.imports.is_some()),
         ("guest.world_name", guest.world_name.is_some()),
     ];
     match named.into_iter().find(|(_, given)| *given) {
@@ -271,6 +286,23 @@ fn configured_guest(
     let Some(component) = &guest.component else {
         return Err(Refused::Field("component", "is missing: name the .wasm file of the guest"));
     };
+    guest_of("guests", name, guest, locate(component, registries, resolve)?, defaults, resolve)
+}
+
+/// A table of `[guests]` or `[plans]`.
+pub(super) fn guest_of(
+    tables: &str,
+    name: &str,
+    guest: &file::Guest,
+    component: PathBuf,
+    defaults: &GuestPolicy,
+    resolve: &dyn Fn(&Path) -> PathBuf,
+) -> Result<ConfiguredGuest, Refused> {
+    if guest.world.is_none() && guest.imports.is_some() {
+        return Err(Refused::Field("imports", "needs `world`, which says what a plugin can ask the backend: name that WIT"));
+    }
+    let imports = guest.imports.as_ref().map(|imports| ImportsConfig::of(&imports.url, imports.token.as_ref(), resolve));
+    let table = format!("{tables}.{name}");
     if guest.world.is_none() && guest.world_name.is_some() {
         return Err(Refused::Field("world_name", "has no effect without `world`: name the WIT that has this world"));
     }
@@ -281,8 +313,10 @@ fn configured_guest(
         shared_tenant: None,
         stages: Arc::default(),
         digest: pin("sha256", guest.sha256.as_deref())?,
-        component: locate(component, registries, resolve)?,
-        policy: policy_of(&format!("guests.{name}"), guest, defaults, resolve)?,
+        component,
+        policy: policy_of(&table, guest, defaults, resolve)?,
+        imports: imports.transpose().map_err(|why| Refused::Field("imports.url", why))?,
+        table,
         tokens: guest.token.as_ref().map(|secret| BearerTokens::of(secret, resolve)),
         world: guest.world.as_ref().map(|path| (resolve(path), guest.world_name.clone())),
         states_encryption: guest.encryption.is_some(),

@@ -46,6 +46,12 @@ pub(super) struct File {
     /// Guests with settings of their own, by name, for `bellwether run NAME` and for routes. Each is a tenant, unless it names one.
     #[serde(default)]
     pub(super) guests: BTreeMap<String, Guest>,
+    /// What the tenants of the admin API may do and use, by the name of their plan. A plan has the settings of a guest, without those
+    /// that name a component, a tenant, a prefix or a token.
+    #[serde(default)]
+    pub(super) plans: BTreeMap<String, Guest>,
+    /// The API by which a backend adds tenants and uploads their plugins. By default there is none.
+    pub(super) admin: Option<Admin>,
     /// The settings of `bellwether serve`.
     #[serde(default)]
     pub(super) http: Http,
@@ -407,6 +413,8 @@ pub(super) struct Guest {
     pub(super) world: Option<PathBuf>,
     /// Which world of that package is meant, if it has several.
     pub(super) world_name: Option<String>,
+    /// The backend that answers the imports of that world. By default a plugin that imports a function of its platform is refused.
+    pub(super) imports: Option<Imports>,
     /// The locks that a guest may open, as patterns: `*` matches any number of characters, `?` any single one, `[abc]` one of a
     /// set. By default none.
     #[serde(default)]
@@ -472,6 +480,33 @@ pub(super) struct Guest {
     /// What all runs and HTTP requests of a guest can use together, in each process.
     #[serde(default)]
     pub(super) quotas: Quotas,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table with `url`")]
+pub(super) struct Imports {
+    /// Its address: `http://HOST:PORT`, with a path if the functions are below one, or `unix:PATH` for a Unix socket.
+    pub(super) url: String,
+    /// The bearer token of each request: `{ file = "…" }` or `{ env = "…" }`. Of several lines, the first counts.
+    pub(super) token: Option<GuestValue>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table")]
+pub(super) struct Admin {
+    /// Its address: `HOST:PORT`, or `unix:PATH` for a Unix socket.
+    pub(super) listen: String,
+    /// The bearer token that its clients need: `{ file = "…" }` or `{ env = "…" }`. Only a Unix socket can do without.
+    pub(super) token: Option<GuestValue>,
+    /// Where it keeps its tenants and their builds, in a folder `bellwether-tenants`. Each process needs a directory of its own.
+    pub(super) directory: PathBuf,
+}
+
+/// Shows nothing, because of its token.
+impl std::fmt::Debug for Admin {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Admin").finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]

@@ -6,7 +6,7 @@ use std::fmt;
 use toml::{Table, Value};
 
 /// What a reload reads again. All else needs a restart, so that a table that is added to the format cannot be forgotten here.
-const RELOADED: [&str; 5] = ["version", "stage", "guest", "guests", "http"];
+const RELOADED: [&str; 7] = ["version", "stage", "guest", "guests", "http", "admin", "plans"];
 
 /// The settings of a configuration that apply only when a process starts. Guests, routes and the builds of stages are not among them.
 #[derive(Clone, Default)]
@@ -23,8 +23,10 @@ impl FixedSettings {
         for (name, value) in file.iter().filter(|(name, _)| !RELOADED.contains(&name.as_str())) {
             fixed.add(name.clone(), value);
         }
-        if let Some(listen) = file.get("http").and_then(|http| http.get("listen")) {
-            fixed.add("http.listen".to_owned(), listen);
+        for (table, field) in [("http", "listen"), ("admin", "listen"), ("admin", "directory")] {
+            if let Some(value) = file.get(table).and_then(|table| table.get(field)) {
+                fixed.add(format!("{table}.{field}"), value);
+            }
         }
         let stages = file.get("stage").and_then(Value::as_array).into_iter().flatten();
         // A tenant can lose a stage while it runs.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{BearerTokens, ConfiguredStage};
+use super::{BearerTokens, ConfiguredStage, ImportsConfig};
 use crate::error::{Error, Invalid};
 use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Tenant};
 
@@ -21,6 +21,9 @@ pub struct ConfiguredGuest {
     /// Only a server needs them, so other commands work while the secret is missing.
     pub(super) tokens: Option<Result<BearerTokens, String>>,
     pub(super) world: Option<(PathBuf, Option<String>)>,
+    pub(super) imports: Option<ImportsConfig>,
+    /// Its table, such as `guests.shop`.
+    pub(super) table: String,
     /// Whether its table has `encryption`, even as "none".
     pub(super) states_encryption: bool,
 }
@@ -75,6 +78,20 @@ impl ConfiguredGuest {
     #[must_use]
     pub fn world(&self) -> Option<(&Path, Option<&str>)> {
         self.world.as_ref().map(|(path, name)| (path.as_path(), name.as_deref()))
+    }
+
+    /// The backend that answers its imports when it is served.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn imports(&self) -> Option<&ImportsConfig> {
+        self.imports.as_ref()
+    }
+
+    /// The name of its table, for messages.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn table(&self) -> &str {
+        &self.table
     }
 
     /// Its component, pinned to the `sha256` of the configuration. Load it with [`ConfiguredGuest::tenant`].

@@ -96,5 +96,5 @@ pub(super) fn check_encryption(guests: &Guests, routes: &[HttpRoute]) -> Result<
 }
 
 fn refuse(guest: &ConfiguredGuest, field: &'static str, why: String) -> Refused {
-    Refused::Conflict(field, why).within(format!("guests.{}", guest.name))
+    Refused::Conflict(field, why).within(&guest.table)
 }

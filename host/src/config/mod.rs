@@ -12,6 +12,7 @@ use crate::files::text::decode;
 use crate::runtime::{GuestPolicy, RuntimeBuilder};
 use crate::store::StoreBuilder;
 
+mod admin;
 mod build;
 mod caches;
 mod explain;
@@ -19,6 +20,7 @@ mod file;
 mod fixed;
 mod guests;
 mod http;
+mod imports;
 mod isolation;
 mod owners;
 mod registries;
@@ -30,9 +32,13 @@ mod tenants;
 mod token;
 mod units;
 
+#[doc(hidden)]
+pub use admin::AdminConfig;
 pub use fixed::FixedSettings;
 pub use guests::ConfiguredGuest;
 pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
+#[doc(hidden)]
+pub use imports::ImportsConfig;
 #[doc(hidden)]
 pub use owners::ConfiguredOwners;
 #[doc(hidden)]
@@ -52,6 +58,7 @@ pub struct Config {
     guest_policy: GuestPolicy,
     guests: BTreeMap<String, ConfiguredGuest>,
     http: HttpConfig,
+    admin: Option<AdminConfig>,
     fixed: FixedSettings,
 }
 
@@ -118,6 +125,13 @@ impl Config {
     #[must_use]
     pub fn http(&self) -> &HttpConfig {
         &self.http
+    }
+
+    /// The tables `[admin]` and `[plans]`. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admin(&self) -> Option<&AdminConfig> {
+        self.admin.as_ref()
     }
 
     /// The registries that it lists, or that its components name.

@@ -11,7 +11,7 @@ use crate::error::{Error, Invalid};
 ///
 /// Only their digests are kept and compared, so the time of a comparison says nothing about a token.
 #[derive(Clone, PartialEq, Eq)]
-pub struct BearerTokens(pub(super) Vec<[u8; 32]>);
+pub struct BearerTokens(#[doc(hidden)] pub Vec<[u8; 32]>);
 
 impl BearerTokens {
     /// Reads the tokens in a file.
@@ -25,14 +25,14 @@ impl BearerTokens {
 
     /// An error continues a sentence about the setting, and has no part of the secret.
     pub(super) fn of(secret: &GuestValue, resolve: &dyn Fn(&Path) -> std::path::PathBuf) -> Result<Self, String> {
-        let text = secret.read(resolve)?;
-        let tokens: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-        if tokens.is_empty() || !tokens.iter().all(|token| token.bytes().all(|byte| byte.is_ascii_graphic())) {
-            return Err(
-                "is empty, or has spaces or other characters than ASCII: write each token on a line of its own. A line that begins with `#` is a comment".to_owned()
-            );
-        }
-        Ok(Self(tokens.into_iter().map(|token| Sha256::digest(token).into()).collect()))
+        Ok(Self::of_texts(&lines(secret, resolve)?))
+    }
+
+    /// These tokens.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_texts(tokens: &[String]) -> Self {
+        Self(tokens.iter().map(|token| Sha256::digest(token).into()).collect())
     }
 
     /// Whether this is one of them.
@@ -40,6 +40,18 @@ impl BearerTokens {
     pub fn contain(&self, token: &[u8]) -> bool {
         self.0.contains(&Sha256::digest(token).into())
     }
+}
+
+/// The tokens of a secret. There is at least one.
+pub(super) fn lines(secret: &GuestValue, resolve: &dyn Fn(&Path) -> std::path::PathBuf) -> Result<Vec<String>, String> {
+    let text = secret.read(resolve)?;
+    let tokens: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    if tokens.is_empty() || !tokens.iter().all(|token| token.bytes().all(|byte| byte.is_ascii_graphic())) {
+        let why = "is empty, or has spaces or other characters than ASCII: write each token on a line of its own. A line that begins \
+                   with `#` is a comment";
+        return Err(why.to_owned());
+    }
+    Ok(tokens.into_iter().map(str::to_owned).collect())
 }
 
 impl std::fmt::Debug for BearerTokens {

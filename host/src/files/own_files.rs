@@ -247,14 +247,18 @@ fn draft_of(path: &Path, create_new: fn(&Path) -> io::Result<File>) -> Result<Na
 
 /// A folder that bellwether has created, and in which it may delete the files that it recognises.
 #[derive(Debug, Clone)]
-pub(crate) struct OwnFolder(PathBuf);
+#[doc(hidden)]
+pub struct OwnFolder(PathBuf);
 
 impl OwnFolder {
     /// The folder inside that marks it as ours.
     const MARK: &str = "created-by-bellwether";
 
     /// Opens the folder, and creates it if nothing has its name. Processes can do that at the same time.
-    pub(crate) fn open(path: PathBuf) -> Result<Self, FileError> {
+    ///
+    /// # Errors
+    /// If the folder is somebody else's, or cannot be created.
+    pub fn open(path: PathBuf) -> Result<Self, FileError> {
         if path.symlink_metadata().is_err() {
             let created = Self::create(&path);
             // Otherwise another process was faster.
@@ -274,20 +278,21 @@ impl OwnFolder {
         let mark = draft.path().join(Self::MARK);
         create_folders(&mark)?;
         // Some archives leave empty folders out.
-        write(
-            &mark.join("README"),
-            b"bellwether manages the folder around this one. It can be deleted as a whole.\n",
-            Replace::Nothing,
-        )?;
+        write(&mark.join("README"), b"bellwether manages the folder around this one.\n", Replace::Nothing)?;
         fs::rename(&draft, path).map_err(failed(path))
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// Where it is.
+    #[must_use]
+    pub fn path(&self) -> &Path {
         &self.0
     }
 
     /// Deletes a file, unless a link leads from this folder to it.
-    pub(crate) fn remove(&self, file: &Path) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub fn remove(&self, file: &Path) -> io::Result<()> {
         self.check_within(file)?;
         fs::remove_file(file)
     }
@@ -300,6 +305,34 @@ impl OwnFolder {
         let mut draft = draft_of(file, |draft| File::create_new(draft))?;
         draft.as_file_mut().write_all(contents).map_err(failed(file))?;
         draft.persist(file).map(drop).map_err(|why| failed(file)(why.error))
+    }
+
+    /// The same for a file that has to outlast a crash of the machine. Its folder is directly in this one.
+    ///
+    /// # Errors
+    /// Those of the system. The file then has its former or its new contents.
+    pub fn write_durably(&self, file: &Path, contents: &[u8]) -> Result<(), FileError> {
+        self.check_within(file).map_err(failed(file))?;
+        file.parent().map_or(Ok(()), create_folders)?;
+        let mut draft = draft_of(file, create_private)?;
+        draft.write_all(contents).and_then(|()| draft.as_file().sync_all()).map_err(failed(file))?;
+        draft.persist(file).map_err(|why| failed(file)(why.error))?;
+        self.sync_folders_of(file).map_err(failed(file))
+    }
+
+    /// Deletes a folder in this one. Its file `first` goes before the others, and stays deleted after a crash of the machine.
+    ///
+    /// # Errors
+    /// Those of the system. It is no error if the folder or the file is missing.
+    pub fn remove_folder_of(&self, first: &Path) -> io::Result<()> {
+        let unless_missing =
+            |done: io::Result<()>| done.or_else(|why| if why.kind() == ErrorKind::NotFound { Ok(()) } else { Err(why) });
+        unless_missing(self.remove(first).and_then(|()| self.sync_folders_of(first)))?;
+        first.parent().filter(|folder| *folder != self.0).map_or(Ok(()), |folder| unless_missing(fs::remove_dir_all(folder)))
+    }
+
+    fn sync_folders_of(&self, file: &Path) -> io::Result<()> {
+        file.parent().into_iter().chain([self.path()]).try_for_each(|folder| File::open(folder)?.sync_all())
     }
 
     /// Records that a file was used, unless the folder is read-only.

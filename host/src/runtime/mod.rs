@@ -65,6 +65,11 @@ pub use builder::{RuntimeBuilder, StoreChoice};
 pub use call::call_macro;
 pub use call::meter::{CallMeter, CallUsage};
 pub use dynamic::{AnyWorld, AnyWorldPre, DynamicCallError, PluginFunction, ValueLimit};
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub use dynamic::{JsonPlatform, PlatformFailure};
+#[doc(hidden)]
+pub use dynamic::{Labels, ValueType};
 pub use error::{GuestError, PlatformError};
 pub use guest::Guest;
 #[cfg(feature = "http")]

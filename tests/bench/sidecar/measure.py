@@ -9,6 +9,9 @@ a show, a lock and a connection of its own, and checks each price.
   `../peers/extism/src/bin/tickets/caller.rs`, on redis-py with hiredis. Both plugins encode their values themselves.
   `…-floor` is the same time with the axum service.
 - `sidecar-memory-*` is the peak RSS of a new server after one call with 10 MB, less its RSS before that call.
+- `sidecar-import-*` is the server's CPU time for a call whose plugin asks a backend, against the same requests by `wasi:http`.
+- `sidecar-add-tenant` is the time to add a tenant and upload its plugin beside 1,000 tenants, against 10. `sidecar-restart` is the time
+  until a server with 1,000 tenants listens again, against 100. All tenants have one build, which is in the code cache.
 
 The callers of `-16` are threads of one process. Those of `-16-processes` have a process each, and so an interpreter lock each.
 """
@@ -32,9 +35,11 @@ from dataclasses import asdict, dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
 from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from multiprocessing.connection import Connection
 from pathlib import Path
 from statistics import median
+from threading import Thread
 from typing import Any, Protocol
 
 import extism  # type: ignore[import-untyped]
@@ -67,6 +72,12 @@ PAYLOAD = 10_000_000
 MEMORY_GOAL = 8.0
 MEMORY_ROUNDS = 3
 
+# The suffix of the case, the requests of a call, and the length of their argument.
+IMPORTS = [("once", 1, 3), ("often", 50, 3), ("large", 5, 100_000)]
+IMPORT_GOAL = 1.3
+RESTART_GOAL = 10.0
+ADMIN_TOKEN = "token-of-the-bench"
+
 SWAP = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return redis.error_reply('the lock is lost') end
 if (redis.call('GET', KEYS[2]) or '') ~= ARGV[2] then return 0 end
@@ -94,7 +105,7 @@ class HttpCaller:
     def __init__(self, port: int) -> None:
         self.connection = HTTPConnection(HOST, port, timeout=TIMEOUT)
 
-    def call(self, function: str, arguments: dict[str, str]) -> Any:
+    def call(self, function: str, arguments: dict[str, Any]) -> Any:
         self.connection.request("POST", f"/{function}", json.dumps(arguments).encode(), {"Content-Type": "application/json"})
         response = self.connection.getresponse()
         body = response.read()
@@ -398,6 +409,70 @@ def measure_memory(args: argparse.Namespace, store: str) -> None:
         Figure(f"sidecar-memory-{function}", median(growths) / 1e6, "MB", PAYLOAD / 1e6, rounds).print("the bytes", MEMORY_GOAL, args)
 
 
+class Backend(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self) -> None:
+        body = b"%d" % len(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["article"])
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+
+def measure_imports(args: argparse.Namespace, store: str) -> None:
+    backend = ThreadingHTTPServer((HOST, 0), Backend)
+    Thread(target=backend.serve_forever, daemon=True).start()
+    address = f"{HOST}:{backend.server_port}"
+    command = [*serve_command(args.bellwether, args.asking, store, 1), f"--world={args.world}", f"--imports=http://{address}", f"--allow={address}"]
+    with server(command) as ours, closing(HttpCaller(ours.port)) as caller:
+
+        def cpu_time(times: int, length: int, url: str | None) -> float:
+            before, end, calls = ours.cpu_seconds(), time.monotonic() + TURN, 0
+            while time.monotonic() < end:
+                ensure(caller.call("ask", {"times": times, "length": length, "url": url}) == times * length, "the plugin has got other answers")
+                calls += 1
+            return (ours.cpu_seconds() - before) / calls * 1e6
+
+        for case, times, length in IMPORTS:
+            rounds = [[cpu_time(times, length, url) for url in (None, f"http://{address}/stock")] for _ in range(args.rounds + 1)]
+            by_import, by_request = map(median, zip(*rounds[1:], strict=True))
+            Figure(f"sidecar-import-{case}", by_import, "µs", by_request, args.rounds).print("wasi:http", IMPORT_GOAL, args)
+    backend.shutdown()
+
+
+def add_tenant(port: int, name: str, build: bytes) -> float:
+    """Returns the µs that it has taken."""
+    began = time.monotonic()
+    with closing(HTTPConnection(HOST, port, timeout=START_TIMEOUT)) as admin:
+        for path, media_type, body in [("", "json", b'{"plan": "basic"}'), ("/plugins/main", "wasm", build)]:
+            admin.request(
+                "PUT", f"/tenants/{name}{path}", body, {"Authorization": f"Bearer {ADMIN_TOKEN}", "Content-Type": f"application/{media_type}"}
+            )
+            response = admin.getresponse()
+            answer = response.read()
+            ensure(response.status == 200, f"the tenant {name} is refused: {answer!r}")
+    return (time.monotonic() - began) * 1e6
+
+
+def measure_tenants(args: argparse.Namespace, store: str) -> None:
+    build, additions, starts, rounds = args.tickets.read_bytes(), [], {}, min(args.rounds, MEMORY_ROUNDS)
+    with tempfile.TemporaryDirectory() as folder:
+        config = Path(folder, "bellwether.toml")
+        config.write_text(f"version = 1\nadmin = {{ listen = '{HOST}:0', token = '{ADMIN_TOKEN}', directory = '.' }}\nplans.basic.caches = ['*']")
+        command = [args.bellwether, "serve", f"--config={config}", f"--store={store}", f"--listen={HOST}:0"]
+        ready = r"(?s)the admin API is at http://[\d.]+:(\d+)\s.*listening on"
+
+        def start() -> float:
+            began = time.monotonic()
+            with server(command, ready):
+                return (time.monotonic() - began) * 1e3
+
+        for count in 100, 1000:
+            with server(command, ready) as ours:
+                additions += [add_tenant(ours.port, f"t{number}", build) for number in range(len(additions), count)]
+            starts[count] = median(start() for _ in range(rounds))
+    Figure("sidecar-add-tenant", median(additions[-19:]), "µs", median(additions[1:20]), 19).print("beside 10 tenants", None, args)
+    Figure("sidecar-restart", starts[1000], "ms", starts[100], rounds).print("100 tenants", RESTART_GOAL, args)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     for option, what in [
@@ -405,6 +480,8 @@ def main() -> None:
         ("--axum", "the program `bench-sidecar`"),
         ("--tickets", "the component `example-tickets`"),
         ("--echo", "the component `test-json`"),
+        ("--asking", "the component `bench-asking`"),
+        ("--world", "its WIT"),
         ("--extism-tickets", "the module `extism-tickets`"),
     ]:
         parser.add_argument(option, required=True, type=lambda file: Path(file).absolute(), metavar="FILE", help=what)
@@ -423,6 +500,8 @@ def main() -> None:
         store = f"redis://{HOST}:{started.port}"
         measure_sales(args, started.port, store)
         measure_memory(args, store)
+        measure_imports(args, store)
+        measure_tenants(args, store)
 
 
 if __name__ == "__main__":

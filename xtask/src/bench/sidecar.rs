@@ -34,6 +34,9 @@ pub(super) fn bench<'a>(steps: &'a Steps, options: &Options) -> Result<Cmd<'a>> 
         ("--axum", programs.join("bench-sidecar")),
         ("--tickets", plugins.of("example-tickets")),
         ("--echo", plugins.of("test-json")),
+        // In a build of its own, so that the other plugins do not get the SDK's feature `system`.
+        ("--asking", components::build(steps, &["bench-asking"])?.of("bench-asking")),
+        ("--world", "tests/bench/components/asking/asking.wit".into()),
         ("--extism-tickets", extism_plugin(steps)?),
     ];
     Ok(files

@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderValue};
 use super::*;
 use crate::support::PROGRAM;
 
-mod builds;
+pub(super) mod builds;
 
 const MAX_MEMORY: u64 = 768 << 20;
 const MAX_CPU_SECONDS: u64 = 60;
@@ -112,6 +112,14 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("a body that is [sent again](http.md#http-versions)", "request_that_is_not_begun_is_sent_again_with_its_body"),
     ("the memory and the output of a stage", "hostile_stages_end_in_their_errors_beside_a_neighbour"),
     ("the settings of a stage", "settings_over_a_limit_are_refused"),
+    (
+        "the request for an [import](platform.md#imports), and its reply",
+        "imports_stay_within_the_memory_and_the_connections_of_their_call",
+    ),
+    ("the id of a tenant, and the name of a plugin or a stage", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
+    ("the tokens of a tenant", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
+    ("the plugins of a tenant", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
+    ("a body", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
     ("standard input", "standard_input_has_a_limit"),
 ];
 

@@ -6,9 +6,11 @@ use std::sync::mpsc::{Receiver, channel};
 use super::*;
 use crate::support::{PROGRAM, has};
 
+mod admin;
 mod calls;
 mod decisions;
 mod faults;
+mod imports;
 mod plugins;
 mod tenants;
 
@@ -42,9 +44,15 @@ impl Reloading {
     }
 
     fn start_on(store: &str, config: &str, args: &[&str]) -> Self {
-        let (folder, metrics) = (tempfile::tempdir().unwrap(), free_port());
+        let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("app.wasm"), build(b"hello")).unwrap();
         fs::write(folder.path().join("bellwether.toml"), format!("version = 1\n{config}")).unwrap();
+        Self::start_in(folder, store, args).0
+    }
+
+    /// Also returns what the program has said until it listens.
+    fn start_in(folder: tempfile::TempDir, store: &str, args: &[&str]) -> (Self, String) {
+        let metrics = free_port();
         let mut command = bellwether(&["serve", "--listen", "127.0.0.1:0", "--config", "bellwether.toml", "--metrics"]);
         // Otherwise the allocator takes and returns memory in steps that would hide a leak.
         command.env("MIMALLOC_ALLOW_THP", "0").env("MIMALLOC_PURGE_DELAY", "0").env("BELLWETHER_STORE", store);
@@ -54,7 +62,7 @@ impl Reloading {
         let mut this = Self { serving: Serving { child, address: String::new(), notes: None }, notes, metrics, folder };
         let notes = this.notes_until("listening on");
         notes.rsplit("http://").next().unwrap().trim_end().clone_into(&mut this.serving.address);
-        this
+        (this, notes)
     }
 
     fn notes_until(&self, text: &str) -> String {

@@ -44,6 +44,9 @@ pub(crate) struct CallContext {
     deadline: Option<Instant>,
     /// Set if it is an HTTP request.
     pub(crate) response: OnceLock<Arc<dyn ResponseLimit>>,
+    /// Set if a platform in another process answers its imports.
+    #[cfg(feature = "http")]
+    pub(crate) platform: OnceLock<Box<dyn std::any::Any + Send + Sync>>,
     lock_waits: CallWaits,
 }
 
@@ -91,6 +94,8 @@ impl CallContext {
             upstreams: WeakSet::default(),
             deadline,
             response: OnceLock::new(),
+            #[cfg(feature = "http")]
+            platform: OnceLock::new(),
             lock_waits: CallWaits::default(),
         })
     }

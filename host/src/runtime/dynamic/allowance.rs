@@ -39,6 +39,9 @@ pub(super) enum Form {
     ResultAsJson,
     /// The dynamic values of wasmtime.
     ResultAsValues,
+    /// The request for an import or its reply, as JSON and as such values.
+    #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only a served plugin has imports in JSON"))]
+    Import,
 }
 
 impl ValueLimit {
@@ -61,7 +64,9 @@ impl std::fmt::Display for ValueLimit {
                 write!(f, ", in which each value takes at least {VALUE_BYTES} bytes, except those of a `list<u8>`")
             }
             Form::ResultAsJson => f.write_str(" as JSON"),
-            Form::ResultAsValues => write!(f, ", in which each item of a list takes at least {} bytes", size_of::<Val>()),
+            Form::ResultAsValues | Form::Import => {
+                write!(f, ", in which each item of a list takes at least {} bytes", size_of::<Val>())
+            }
         }
     }
 }

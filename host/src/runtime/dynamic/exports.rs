@@ -15,6 +15,8 @@ pub struct PluginFunction {
     pub(super) interface: Option<String>,
     pub(super) function: String,
     pub(super) parameters: Labels,
+    /// Its types in a platform's world. They can have optional fields and parameters that a build lacks.
+    pub(super) in_world: Option<Arc<Signature>>,
 }
 
 impl PluginFunction {
@@ -31,6 +33,13 @@ impl PluginFunction {
         &self.parameters
     }
 
+    /// The same function with its types in a platform's world. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_types(self, parameters: Vec<ValueType>, result: Option<ValueType>) -> Self {
+        Self { in_world: Some(Arc::new(Signature::new(self.parameters.clone(), parameters, result))), ..self }
+    }
+
     /// Names the functions of one world, each given by its interface, its own name and its parameters. `None` is for a function
     /// that only a runtime or a toolchain may call. This is public for the command line only.
     #[doc(hidden)]
@@ -44,7 +53,7 @@ impl PluginFunction {
                 Some(name) if name.starts_with("wasi:") || name.starts_with("bellwether:") => return None,
                 Some(name) => format!("{}.{function}", name.split('@').next()?.rsplit('/').next()?),
             };
-            Some(Self { name, interface, function, parameters: parameters.into_iter().collect() })
+            Some(Self { name, interface, function, parameters: parameters.into_iter().collect(), in_world: None })
         };
         let mut functions: Vec<_> = functions.into_iter().map(function).collect();
         let mut uses = HashMap::<String, usize>::new();
@@ -60,12 +69,19 @@ impl PluginFunction {
 }
 
 /// The types of a function that can be called with JSON.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Signature {
+    pub(super) names: Labels,
     pub(super) parameters: Vec<ValueType>,
     pub(super) result: Option<ValueType>,
     /// The number of the result's core values.
     pub(super) result_slots: usize,
+}
+
+impl Signature {
+    fn new(names: Labels, parameters: Vec<ValueType>, result: Option<ValueType>) -> Self {
+        Self { names, result_slots: result.as_ref().map_or(0, ValueType::slots), parameters, result }
+    }
 }
 
 /// A checked build of a plugin whose world is not known in advance.
@@ -85,7 +101,7 @@ impl Exports {
             let (parameters, result) =
                 (copier.copy_all(ty.params().map(|it| it.1))?, copier.copy_payload(ty.results().next()).ok()?);
             let (names, _) = (copier.names(ty.params().map(|it| it.0))?, copier.names(interface.into_iter().chain([function]))?);
-            let signature = Signature { result_slots: result.as_ref().map_or(0, ValueType::slots), parameters, result };
+            let signature = Signature::new(names.clone(), parameters, result);
             exports.signatures.insert(exports.index(interface, function)?, Arc::new(signature));
             found.push((interface.map(str::to_owned), function.to_owned(), names.to_vec()));
             Some(())
@@ -115,7 +131,7 @@ impl Exports {
 
     pub(super) fn signature(&self, function: &PluginFunction) -> Option<(ComponentExportIndex, &Arc<Signature>)> {
         let index = self.index(function.interface.as_deref(), &function.function)?;
-        Some((index, self.signatures.get(&index).filter(|it| it.parameters.len() == function.parameters.len())?))
+        Some((index, self.signatures.get(&index)?))
     }
 
     /// The type of any function, also of one that JSON cannot call.

@@ -1,21 +1,25 @@
 //! Calls a function of an instance whose types are known only when the program runs.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use wasmtime::component::{Func, Val};
 use wasmtime::{Store, WasmBacktrace};
 
 use super::allowance::CountedJson;
+use super::exports::Signature;
 use super::layout::SLOTS;
 use super::lifting::{Written, writing_into};
 use super::lowering::Arguments;
 use crate::engine::out_of_hostcall_fuel;
 
-/// Writes the result, which has this many core values, into `json`. Check its allowance afterwards.
+/// Writes the result, which has this many core values, into `json`, as the `world` has it. Check its allowance afterwards.
 pub(super) async fn call_for_json<T: Send>(
     function: Func,
     store: &mut Store<T>,
     arguments: Arguments,
     result_slots: usize,
+    world: Option<Arc<Signature>>,
     json: CountedJson,
 ) -> wasmtime::Result<CountedJson> {
     // An `async func` returns up to `SLOTS` core values, and wasmtime wants their number in a type.
@@ -28,7 +32,7 @@ pub(super) async fn call_for_json<T: Send>(
         };
     }
     let call = for_slots!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16);
-    writing_into(json, call(function, store, arguments)).await
+    writing_into(json, world, call(function, store, arguments)).await
 }
 
 fn typed<T: Send, const N: usize>(

@@ -6,6 +6,7 @@
 use std::cell::Cell;
 use std::fmt::{self, Write as _};
 use std::io::Write as _;
+use std::sync::Arc;
 
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
@@ -16,8 +17,10 @@ use wasmtime::component::{ComponentNamedList, ComponentType, Lift};
 use wasmtime::{Result, ValRaw, bail, ensure, format_err};
 
 use super::allowance::CountedJson;
+use super::exports::Signature;
 use super::json_forms::Integer;
 use super::layout::{self, Place, SLOTS};
+use super::types::ValueType;
 use super::writer::Float;
 
 /// In the encoding `latin1+utf16`, this bit of a length tells UTF-16.
@@ -25,12 +28,16 @@ const UTF16_TAG: usize = 1 << 31;
 
 tokio::task_local! {
     /// Wasmtime passes nothing of the caller's to [`Lift`].
-    static EMPTY_JSON: Cell<Option<CountedJson>>;
+    static EMPTY_JSON: Cell<Option<(CountedJson, Option<Arc<Signature>>)>>;
 }
 
-/// Awaits a call that returns [`Written`], which is then written into `json`.
-pub(super) fn writing_into<F: Future>(json: CountedJson, call: F) -> impl Future<Output = F::Output> {
-    EMPTY_JSON.scope(Cell::new(Some(json)), call)
+/// Awaits a call that returns [`Written`], which is then written into `json`. The fields that only the `world` has are `null`.
+pub(super) fn writing_into<F: Future>(
+    json: CountedJson,
+    world: Option<Arc<Signature>>,
+    call: F,
+) -> impl Future<Output = F::Output> {
+    EMPTY_JSON.scope(Cell::new(Some((json, world))), call)
 }
 
 /// The result of any function whose result has `N` core values, or `SLOTS + 1` for more. It is complete only if its allowance agrees.
@@ -68,14 +75,15 @@ unsafe impl<const N: usize> Lift for Written<N> {
 
 /// An error is a fault of the guest.
 fn write(cx: &LiftContext<'_>, results: InterfaceType, slots: &[ValRaw], place: Place) -> Result<CountedJson> {
-    let (Ok(Some(mut json)), InterfaceType::Tuple(results)) = (EMPTY_JSON.try_with(Cell::take), results) else {
+    let (Ok(Some((mut json, world))), InterfaceType::Tuple(results)) = (EMPTY_JSON.try_with(Cell::take), results) else {
         bail!("no call waits for this result");
     };
     let guest = Guest { types: cx.types, memory: cx.memory(), encoding: cx.options().string_encoding, slots };
     if let Place::Address(address) = place {
         guest.extent(address, &cx.types[results].abi, 1)?;
     }
-    match guest.value_or_null(place, cx.types[results].types.first().copied(), &mut json) {
+    let world = world.as_ref().and_then(|world| world.result.as_ref());
+    match guest.value_or_null(place, cx.types[results].types.first().copied(), world, &mut json) {
         Err(why) if !json.allowance.is_exceeded() => Err(why),
         _ => Ok(json),
     }
@@ -89,15 +97,21 @@ struct Guest<'a> {
 }
 
 impl Guest<'_> {
-    fn value_or_null(&self, place: Place, ty: Option<InterfaceType>, json: &mut CountedJson) -> Result<()> {
+    fn value_or_null(
+        &self,
+        place: Place,
+        ty: Option<InterfaceType>,
+        world: Option<&ValueType>,
+        json: &mut CountedJson,
+    ) -> Result<()> {
         match ty {
-            Some(ty) => self.value(place, ty, json),
+            Some(ty) => self.value(place, ty, world, json),
             None => put(json, &()),
         }
     }
 
-    fn value(&self, mut place: Place, ty: InterfaceType, json: &mut CountedJson) -> Result<()> {
-        let types = self.types;
+    fn value(&self, mut place: Place, ty: InterfaceType, world: Option<&ValueType>, json: &mut CountedJson) -> Result<()> {
+        let (types, part) = (self.types, |at| world?.part(at));
         match ty {
             InterfaceType::String => self.text(place, json),
             InterfaceType::List(list) => {
@@ -108,13 +122,23 @@ impl Guest<'_> {
                     json.expect(length / 3 * 4);
                     return Ok(write!(json, "\"{}\"", Base64Display::new(bytes, &STANDARD))?);
                 }
-                enclose(json, *b"[]", 0..length, |json, _| self.value(place.next(abi), ty, json))
+                enclose(json, *b"[]", 0..length, |json, _| self.value(place.next(abi), ty, part(0), json))
             }
             InterfaceType::Tuple(tuple) => {
-                enclose(json, *b"[]", &types[tuple].types, |json, ty| self.value(place.next(types.canonical_abi(ty)), *ty, json))
+                let items = types[tuple].types.iter().enumerate();
+                enclose(json, *b"[]", items, |json, (at, ty)| {
+                    self.value(place.next(types.canonical_abi(ty)), *ty, part(at), json)
+                })
+            }
+            InterfaceType::Record(record) if let Some(ValueType::Record(names, _)) = world => {
+                let mut fields = types[record].fields.iter().peekable();
+                enclose(json, *b"{}", names.iter().enumerate(), |json, (at, name)| {
+                    let ty = fields.next_if(|field| field.name == *name).map(|field| field.ty);
+                    self.member(name, ty.map_or(place, |ty| place.next(types.canonical_abi(&ty))), ty, part(at), json)
+                })
             }
             InterfaceType::Record(record) => enclose(json, *b"{}", &types[record].fields, |json, field| {
-                self.member(&field.name, place.next(types.canonical_abi(&field.ty)), Some(field.ty), json)
+                self.member(&field.name, place.next(types.canonical_abi(&field.ty)), Some(field.ty), None, json)
             }),
             _ if let Some(info) = layout::cases(types, ty) => {
                 let at = usize::try_from(self.number(place, info.size.into())?)?;
@@ -122,19 +146,28 @@ impl Guest<'_> {
                 match (ty, payload) {
                     (InterfaceType::Variant(_) | InterfaceType::Enum(_), None) => put(json, name),
                     (InterfaceType::Option(_), _) if !matches!(payload, Some(InterfaceType::Option(_))) => {
-                        self.value_or_null(place.payload(info), payload, json)
+                        self.value_or_null(place.payload(info), payload, part(at), json)
                     }
-                    _ => enclose(json, *b"{}", [name], |json, name| self.member(name, place.payload(info), payload, json)),
+                    _ => enclose(json, *b"{}", [name], |json, name| {
+                        self.member(name, place.payload(info), payload, part(at), json)
+                    }),
                 }
             }
             _ => self.scalar(self.number(place, types.canonical_abi(&ty).size32)?, ty, json),
         }
     }
 
-    fn member(&self, name: &str, place: Place, ty: Option<InterfaceType>, json: &mut CountedJson) -> Result<()> {
+    fn member(
+        &self,
+        name: &str,
+        place: Place,
+        ty: Option<InterfaceType>,
+        world: Option<&ValueType>,
+        json: &mut CountedJson,
+    ) -> Result<()> {
         put(json, name)?;
         json.write_all(b":")?;
-        self.value_or_null(place, ty, json)
+        self.value_or_null(place, ty, world, json)
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "the canonical ABI ignores the bits that a type does not have")]

@@ -12,8 +12,13 @@ use self::allowance::Form;
 pub use self::allowance::ValueLimit;
 pub use self::exports::PluginFunction;
 use self::exports::{Exports, Signature};
+#[cfg(feature = "http")]
+pub(super) use self::imports::AskedPlatform;
+#[cfg(feature = "http")]
+pub use self::imports::{JsonPlatform, PlatformFailure};
 use self::lowering::Arguments;
 use self::reader::{Misfit, Parameters};
+pub use self::types::{Labels, ValueType};
 use super::call::Call;
 use super::call::ranking::Origin;
 use super::cpu::route::Route;
@@ -23,6 +28,9 @@ use crate::json_forms;
 
 mod allowance;
 mod exports;
+mod growth;
+#[cfg(feature = "http")]
+mod imports;
 mod invocation;
 mod layout;
 mod lifting;
@@ -77,6 +85,9 @@ pub enum DynamicCallError {
     /// The plugin has no function of this name that JSON can call.
     #[error("the plugin has no function {0:?}")]
     UnknownFunction(String),
+    /// The platform's world has the function, and this build lacks it.
+    #[error("this build of the plugin lacks the function {0:?}")]
+    MissingFunction(String),
     /// An argument is wrong, missing or unknown, or the JSON is malformed. The plugin has not run.
     #[error("{}: {why}", if path.is_empty() { "the arguments are wrong".to_owned() } else { format!("the argument {path:?} is wrong") })]
     #[non_exhaustive]
@@ -210,9 +221,9 @@ impl Plugin<AnyWorld> {
     pub(super) fn target(&self, name: &str, world: Option<&[Arc<PluginFunction>]>) -> Result<Target, DynamicCallError> {
         let exports = self.exports()?;
         let function = world.map_or_else(|| exports.functions.get(name), |world| world.iter().find(|it| it.name() == name));
-        let target =
-            function.and_then(|it| Some(Target { signature: Arc::clone(exports.signature(it)?.1), function: Arc::clone(it) }));
-        target.ok_or_else(|| DynamicCallError::UnknownFunction(name.chars().take(200).collect()))
+        let function = function.ok_or_else(|| DynamicCallError::UnknownFunction(name.chars().take(200).collect()))?;
+        let (_, signature) = exports.signature(function).ok_or_else(|| DynamicCallError::MissingFunction(name.to_owned()))?;
+        Ok(Target { signature: Arc::clone(signature), function: Arc::clone(function) })
     }
 
     /// Gets an admitted call its instance. The work also reads and writes the JSON, so that the tenant pays for that time.
@@ -246,11 +257,16 @@ impl Target {
     /// The text and its values exist at the same time, so they share one limit.
     async fn read(&self, CountedJson { text, mut allowance }: CountedJson) -> Result<Arguments, DynamicCallError> {
         let Self { function, signature } = self;
-        let parameters = Parameters { names: &function.parameters, types: &signature.parameters };
-        let arguments = reader::read(&text, parameters, &mut |bytes| allowance.take(bytes));
+        let Signature { names, parameters: types, .. } = &**function.in_world.as_ref().unwrap_or(signature);
+        let arguments = reader::read(&text, Parameters { names, types }, &mut |bytes| allowance.take(bytes));
         allowance.check().await?;
         allowance.give_back(text.len());
-        Ok(Arguments::new(arguments.map_err(|Misfit { path, why }| DynamicCallError::Argument { path, why })?, allowance))
+        let mut arguments = arguments.map_err(|Misfit { path, why }| DynamicCallError::Argument { path, why })?;
+        if let Some(world) = function.in_world.as_ref().filter(|world| world.parameters != signature.parameters) {
+            let fitted = growth::arguments(arguments, world, signature);
+            arguments = fitted.ok_or_else(|| DynamicCallError::MissingFunction(function.name().to_owned()))?;
+        }
+        Ok(Arguments::new(arguments, allowance))
     }
 
     async fn call(
@@ -261,12 +277,13 @@ impl Target {
         loaded: Loaded,
     ) -> wasmtime::Result<Result<CountedJson, DynamicCallError>> {
         let own = world.exports.signature(&self.function);
-        let own = own.filter(|(_, own)| own.parameters == self.signature.parameters && own.result == self.signature.result);
+        let own = own.filter(|(_, own)| **own == self.signature);
         let Some((function, own)) = own.and_then(|(index, own)| Some((world.instance.get_func(&mut *store, index)?, own))) else {
             return Ok(Err(GuestError::start(&loaded.name, "a build with other types has just replaced it: try again").into()));
         };
         let json = CountedJson::empty(&loaded, Form::ResultAsJson);
-        invocation::call_for_json(function, store, arguments, own.result_slots, json).await.map(Ok)
+        let grown = self.function.in_world.clone().filter(|world| world.result != own.result);
+        invocation::call_for_json(function, store, arguments, own.result_slots, grown, json).await.map(Ok)
     }
 }
 

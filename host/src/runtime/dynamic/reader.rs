@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::de::SliceRead;
 use serde_json::value::RawValue;
 
 use super::json_forms::{ERR, Integer, MAX_F32, NOT_FINITE, OK, SOME};
@@ -75,10 +76,24 @@ pub(super) fn read(
     parameters: Parameters<'_>,
     allow: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Box<[Argument]>, Misfit> {
+    read_whole(json, allow, |json, state| json.deserialize_any(Object(parameters, state)))
+}
+
+/// The same for one value of a type.
+#[allow(dead_code, reason = "only a served plugin has imports in JSON")]
+pub(super) fn read_value(json: &[u8], ty: &ValueType, allow: &mut dyn FnMut(usize) -> bool) -> Result<Argument, Misfit> {
+    read_whole(json, allow, |json, state| Value(ty, state).deserialize(json))
+}
+
+fn read_whole<'de, T>(
+    json: &'de [u8],
+    allow: &mut dyn FnMut(usize) -> bool,
+    read: impl FnOnce(&mut serde_json::Deserializer<SliceRead<'de>>, &mut State<'_>) -> serde_json::Result<T>,
+) -> Result<T, Misfit> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     let mut state = State { allow, path: Vec::new() };
     let mut json = serde_json::Deserializer::from_slice(json);
-    match json.deserialize_any(Object(parameters, &mut state)).and_then(|values| json.end().map(|()| values)) {
+    match read(&mut json, &mut state).and_then(|values| json.end().map(|()| values)) {
         Ok(values) => Ok(values),
         Err(why) => {
             let path: String = state.path.into_iter().rev().collect();

@@ -11,7 +11,8 @@ pub(super) const MAX_BYTES: usize = 16 << 20;
 
 /// The names of fields, cases or parameters, in their order. A type can have thousands, so they are not searched one by one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Labels {
+#[allow(unreachable_pub, reason = "a fuzz target has this file as a private module")]
+pub struct Labels {
     names: Box<[String]>,
     /// Their places, in the order of the names.
     sorted: Box<[usize]>,
@@ -41,8 +42,13 @@ impl Deref for Labels {
 }
 
 /// The type of an argument or a result.
-#[derive(Debug, PartialEq)]
-pub(super) enum ValueType {
+#[derive(Debug, PartialEq, Eq)]
+#[allow(
+    missing_docs,
+    unreachable_pub,
+    reason = "its cases have the names of WIT, and a fuzz target has this file as a private module"
+)]
+pub enum ValueType {
     Bool,
     S8,
     U8,
@@ -70,6 +76,17 @@ pub(super) enum ValueType {
 }
 
 impl ValueType {
+    /// The type of the part with this number: of a field, of the items, or of the payload of a case.
+    pub(super) fn part(&self, at: usize) -> Option<&Self> {
+        match self {
+            Self::List(part) | Self::Option(part) => Some(part),
+            Self::Tuple(parts) | Self::Record(_, parts) => parts.get(at),
+            Self::Variant(_, payloads) => payloads.get(at)?.as_ref(),
+            Self::Result(payloads) => payloads.get(at)?.as_ref(),
+            _ => None,
+        }
+    }
+
     /// How many core values it has in the canonical ABI.
     pub(super) fn slots(&self) -> usize {
         let with_case = |payloads: &[Option<Self>]| 1 + payloads.iter().flatten().map(Self::slots).max().unwrap_or(0);

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::body::ResponseBody;
 use crate::runtime::call::refusal::{Reason, Refusal};
+use crate::runtime::dynamic::PlatformFailure;
 use crate::runtime::error::GuestError;
 
 /// Why a request has no response of its guest.
@@ -45,6 +46,13 @@ impl Failure {
     }
 
     pub(super) fn of_guest(why: &GuestError) -> Self {
+        if let Some(failure) = why.platform_error::<PlatformFailure>() {
+            return Self {
+                error: Some(Box::new(why.clone())),
+                is_for_client: false,
+                ..Self::new(StatusCode::BAD_GATEWAY, failure.to_string())
+            };
+        }
         Self {
             error: Some(Box::new(why.clone())),
             retry_after: why.retry_after(),
@@ -91,6 +99,12 @@ impl Failure {
             503 => {
                 ("refused", "The call was refused", "the server cannot take the call; the plugin has not run, so try again later")
             }
+            501 => ("not-implemented", "The plugin lacks this function", ""),
+            502 => (
+                "platform",
+                "The platform failed",
+                "the platform has not answered an import of the plugin; the log of the server says why",
+            ),
             504 => ("timeout", "The call took too long", "the plugin has exceeded a time limit; the log of the server names it"),
             500.. => ("trap", "The call failed", "the plugin has trapped or was stopped; the log of the server has the cause"),
             _ => ("bad-request", "The request is wrong", ""),

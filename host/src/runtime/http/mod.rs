@@ -277,7 +277,7 @@ impl HttpGuest {
                 let mut failure = if self.is_plugin() { failure.for_plugin() } else { failure };
                 failure.why = self.worded(failure.why);
                 // The client of a plugin learns what is wrong with its call, and no operator could correct it.
-                if self.is_plugin() && matches!(failure.status.as_u16(), 400 | 404 | 405 | 415) {
+                if self.is_plugin() && matches!(failure.status.as_u16(), 400 | 404 | 405 | 415 | 501) {
                     tracing::debug!(tenant, guest, status = failure.status.as_u16(), "{}", failure.why);
                 } else {
                     tracing::warn!(tenant, guest, status = failure.status.as_u16(), "{}", failure.why);

@@ -14,7 +14,7 @@ use super::instance::Exchange;
 use super::{HttpGuest, Responder};
 use crate::runtime::call::Call;
 use crate::runtime::cpu::scheduler::Attendance;
-use crate::runtime::dynamic::{CountedJson, Target};
+use crate::runtime::dynamic::{AskedPlatform, CountedJson, JsonPlatform, Target};
 use crate::runtime::{AnyWorld, DynamicCallError, GuestError, Plugin, PluginFunction};
 
 const JSON: &str = "application/json";
@@ -44,8 +44,7 @@ impl Plugin<AnyWorld> {
     /// The same with the functions and parameter names of a platform's world. This is public for the command line only.
     #[doc(hidden)]
     #[must_use]
-    pub fn http_with(&self, world: Option<Vec<PluginFunction>>) -> HttpGuest {
-        let world = world.map(|functions| functions.into_iter().map(Arc::new).collect());
+    pub fn http_with(&self, world: Option<Arc<[Arc<PluginFunction>]>>) -> HttpGuest {
         HttpGuest::of(self.loaded.clone(), Responder::Plugin(PluginApi { plugin: self.clone(), world }))
     }
 }
@@ -99,6 +98,9 @@ impl PluginApi {
         mut call: Call,
     ) -> Result<BoxFuture<'static, Result<(), GuestError>>, GuestError> {
         let (loaded, can_fail) = (self.plugin.loaded.clone(), target.returns_result());
+        if let Some(platform) = request.extensions().get::<Arc<dyn JsonPlatform>>() {
+            call.context.platform.get_or_init(|| Box::new(AskedPlatform::new(Arc::clone(platform), loaded.clone())));
+        }
         let json = arguments(request.into_body(), CountedJson::for_arguments(&loaded), attendance);
         let work = self.plugin.json_work(&mut call, target, json).await?;
         Ok(Box::pin(async move {
@@ -142,6 +144,7 @@ fn failure(why: DynamicCallError) -> Failure {
     let status = match &why {
         DynamicCallError::Guest(why) => return Failure::of_guest(why),
         DynamicCallError::UnknownFunction(_) => StatusCode::NOT_FOUND,
+        DynamicCallError::MissingFunction(_) => StatusCode::NOT_IMPLEMENTED,
         DynamicCallError::Argument { .. } => StatusCode::BAD_REQUEST,
         DynamicCallError::ArgumentsTooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
         DynamicCallError::ResultTooLarge(_) => StatusCode::INTERNAL_SERVER_ERROR,

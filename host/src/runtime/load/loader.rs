@@ -112,6 +112,13 @@ impl Runtime {
         self.inner.loader.fetch(&OwnTurns::default(), source.into()).await
     }
 
+    /// The size of the largest component that it takes. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn max_component_size(&self) -> u64 {
+        self.inner.loader.max_size
+    }
+
     /// A trial with its limits and its code cache. This is public for the command line only.
     #[doc(hidden)]
     #[must_use]

@@ -61,7 +61,7 @@ pub(super) fn start_of_size(size: usize) -> Vec<u8> {
     [&start[..], &[CUSTOM], &number(size - start.len() - 6)].concat()
 }
 
-pub(super) fn with_sections(count: usize) -> Vec<u8> {
+pub(in crate::serve) fn with_sections(count: usize) -> Vec<u8> {
     [component(""), [CUSTOM, 1, 0].repeat(count)].concat()
 }
 
@@ -76,17 +76,17 @@ pub(super) fn with_type_bytes(bytes: usize) -> Vec<u8> {
         .concat()
 }
 
-pub(super) fn with_nested_components(levels: usize) -> Vec<u8> {
+pub(in crate::serve) fn with_nested_components(levels: usize) -> Vec<u8> {
     let start = |level| [&[COMPONENT][..], &number(HEADER.len() + level * (6 + HEADER.len())), HEADER].concat();
     [component(""), (0..levels).rev().flat_map(start).collect()].concat()
 }
 
-pub(super) fn with_nested_types(levels: usize) -> Vec<u8> {
+pub(in crate::serve) fn with_nested_types(levels: usize) -> Vec<u8> {
     [component(""), section(TYPES, &[&[1][..], &b"\x42\x01\x01".repeat(levels), b"\x42\0"].concat())].concat()
 }
 
 /// A validator copies the types of an instance with a resource for each import of it.
-pub(super) fn with_copied_types(components: usize) -> Vec<u8> {
+pub(in crate::serve) fn with_copied_types(components: usize) -> Vec<u8> {
     let functions = repeated(100, |at| format!(r#"(export "f{at}" (func (param "it" (own 0))))"#));
     let imports = repeated(30, |at| format!(r#"(import "i{at}" (instance (type 0)))"#));
     let types = repeated(components, |_| format!("(type (component (alias outer 1 $t (type)) {imports}))"));
@@ -94,14 +94,14 @@ pub(super) fn with_copied_types(components: usize) -> Vec<u8> {
 }
 
 /// It exports one interface of 100 functions under several names, and `answer` is the last of the count.
-pub(super) fn with_functions(count: usize) -> Vec<u8> {
+pub(in crate::serve) fn with_functions(count: usize) -> Vec<u8> {
     let functions = |count| repeated(count, |at| format!(r#"(export "f{at}" (func $answer))"#));
     let interfaces = repeated(count / 100 - 1, |at| format!(r#"(export "i{at}" (instance $all))"#));
     component(&format!("(instance $all {}) {interfaces} {}", functions(100), functions(99)))
 }
 
 /// A further function returns a tuple of tuples, with 2^levels numbers.
-pub(super) fn with_doubling_type(levels: usize) -> Vec<u8> {
+pub(in crate::serve) fn with_doubling_type(levels: usize) -> Vec<u8> {
     let types = repeated(levels, |at| format!("(type $t{} (tuple $t{at} $t{at}))", at + 1));
     let function = format!(r#"(func (export "f") (result $t{levels}) (canon lift (core func $i "zero") (memory $memory)))"#);
     component(&format!("(type $t0 u8) {types} {function}"))

@@ -257,6 +257,7 @@ fn edit(config: &mut toml::Table, setting: &str) {
         ("quotas", "requests") => "'7/s'",
         ("quotas", "write_bytes") => "'7MiB/1h'",
         ("directory", "guest") => "'/b'",
+        ("imports", "url") => "'unix:b'",
         ("code", "cache") | ("stage", "by_default") => "true",
         ("stage", "tenant") => "'a'",
         (_, "tenant") => "'c'",
@@ -268,6 +269,7 @@ fn edit(config: &mut toml::Table, setting: &str) {
         ("registries", "user") => "password_env = 'B'",
         ("registries", "password_env" | "password_file") => "user = 'b'",
         (_, "world_name") => "world = 'b'",
+        ("imports", _) => "url = 'unix:a'",
         ("stage", "tenant" | "by_default") => "name = 'b'\ntenant = 'a'",
         ("rate", _) => "count = 1\nperiod = '1s'",
         (_, "key_prefixes" | "optional_compression") => "envelope = 'none'\nidentity = 'none'",
@@ -298,7 +300,8 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
     named.write("stage.wasm", stage);
 
     let mut settings = settings_of(&serde_json::from_str(&Config::schema()).unwrap(), "");
-    settings.retain(|setting| setting != "version");
+    // A plan is a guest without a component, and `admin.rs` reloads one.
+    settings.retain(|setting| setting != "version" && !setting.starts_with("plans."));
     // A stage stays once it is added, and would be loaded with each further reload.
     settings.sort_by_key(|setting| (setting.starts_with("stage."), setting == "stage.name"));
     let mut unnoticed = Vec::new();
@@ -308,6 +311,7 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
             "guest" => (&unnamed, format!("[guest]\nquotas.calls = 1\n{directory}"), Some("changed: the guest app.wasm")),
             "guests" => (&named, guests, Some("changed: the guest a")),
             "stage" => (&named, guests + "[[stage]]\nname = 'a'\nfile = 'stage.wasm'", Some("changed: the stage ")),
+            "admin" => (&named, guests + "[admin]\nlisten = 'unix:a'\ntoken = 'a'\ndirectory = 'a'", None),
             "http" => (&named, guests + "[http.caches.a]", Some("[http] has changed")),
             table if table == "registries" || setting == "code.transfer_time" => (&named, guests, Some(setting.as_str())),
             _ => (&named, guests, None),
@@ -324,6 +328,8 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
             // A handler is no plugin, and has no world.
             ("http.route.plugin", _) => notes.contains("is no plugin"),
             ("guests.a.world" | "guests.a.world_name", _) => notes.contains("has a world, which is only for a plugin"),
+            ("guests.a.imports.url" | "guests.a.imports.token", _) => notes.contains("`guests.a.imports` needs `world`"),
+            ("admin.token", _) => restart.is_some_and(|names| names.contains("admin.listen")),
             ("guest.tenant", _) => notes.contains("is for a guest with a name"),
             ("guest.encryption" | "guests.a.encryption", _) => notes.contains(".encryption` needs a restart"),
             ("guests.a.sha256" | "stage.sha256", _) => notes.contains("has the sha256"),

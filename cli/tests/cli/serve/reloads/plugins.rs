@@ -31,21 +31,26 @@ impl Answer {
         (self.status, self.json["type"].as_str().unwrap().strip_prefix("urn:bellwether:").unwrap())
     }
 
-    fn detail(&self) -> &str {
+    pub(super) fn detail(&self) -> &str {
         self.json["detail"].as_str().unwrap()
     }
 }
 
-fn begin<S: Write>(mut stream: S, request: &str, lines: &str, body: &str) -> S {
-    let head = format!("{request} HTTP/1.1\r\n{lines}Connection: close\r\nContent-Length: {}\r\n\r\n", body.len());
-    stream.write_all((head + body).as_bytes()).unwrap();
+pub(super) fn begin<S: Write>(mut stream: S, request: &str, lines: &str, body: impl AsRef<[u8]>) -> S {
+    let head = format!("{request} HTTP/1.1\r\n{lines}Connection: close\r\nContent-Length: {}\r\n\r\n", body.as_ref().len());
+    stream.write_all(&[head.as_bytes(), body.as_ref()].concat()).unwrap();
     stream
 }
 
-fn answer(stream: impl Read) -> Answer {
+pub(super) fn answer(stream: impl Read) -> Answer {
     let response = std::io::read_to_string(stream).unwrap();
     let head = response.split_once("\r\n\r\n").unwrap().0.to_owned();
-    Answer { status: head[9..12].parse().unwrap(), head, json: serde_json::from_str(body(&response)).unwrap_or_default() }
+    let status = head[9..12].parse().unwrap();
+    Answer {
+        status,
+        head,
+        json: if status == 204 { Value::Null } else { serde_json::from_str(body(&response)).unwrap_or_default() },
+    }
 }
 
 impl Serving {
@@ -79,7 +84,7 @@ pub(super) fn with_plugin_files(args: &[&str]) -> Reloading {
     server
 }
 
-fn all() -> Value {
+pub(super) fn all() -> Value {
     json!({
         "truth": true, "small": [255, -128, 65535, -32768, u32::MAX, i32::MIN], "id": "18446744073709551615",
         "offset": "-9007199254740993", "ratio": "-inf", "letter": "🐑", "text": "\0é", "data": "//4=", "colour": "green",
@@ -145,7 +150,7 @@ fn plugin_finishes_after_its_client_has_left_unless_its_grace_period_is_zero() {
         let serving = Serving::of_plugin(&[grace, &["--metrics", &format!("127.0.0.1:{port}")]].concat());
         let wait = if next == 1 { 600_000 } else { 2000 };
         let client =
-            begin(TcpStream::connect(&serving.address).unwrap(), "POST /count", JSON, &json!({ "after-ms": wait }).to_string());
+            begin(TcpStream::connect(&serving.address).unwrap(), "POST /count", JSON, json!({ "after-ms": wait }).to_string());
         until("the call runs", || metric(port, "bellwether_guests_running") == 1);
         // It counts as running while its arguments are read.
         std::thread::sleep(Duration::from_millis(500));
@@ -298,5 +303,5 @@ fn plugin_never_takes_the_place_of_a_handler() {
 #[test]
 fn plugin_that_imports_from_its_platform_is_refused_with_a_remedy() {
     let why = run(&["serve", component("example-clearance").to_str().unwrap(), "--listen", "127.0.0.1:0"]).failed(126);
-    assert!(why.contains("from its platform, which `serve` does not have: pass that data as an argument"), "{why}");
+    assert!(why.contains("from its platform, and no backend answers that: give the guest `world` and `imports`"), "{why}");
 }

@@ -170,7 +170,7 @@ impl<'a> Relay<'a> {
         let json = CountedJson { text: Vec::new(), allowance: allowance(Form::ResultAsJson) };
         let (slots, (function, mut store)) = (if function == "put" { 0 } else { self.ty.slots() }, self.start(function, made));
         let arguments = Arguments::new(arguments.into(), allowance(Form::Arguments));
-        let json = ready(invocation::call_for_json(function, &mut store, arguments, slots, json))?;
+        let json = ready(invocation::call_for_json(function, &mut store, arguments, slots, None, json))?;
         Ok((String::from_utf8(json.text).unwrap(), store.into_data()))
     }
 

@@ -1,0 +1,209 @@
+//! The admin API: a backend adds tenants and uploads their plugins while `serve` runs.
+//!
+//! Its tenants are apart from the guests of the configuration, and a change of one touches no other.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use bellwether::config::{AdminConfig, BearerTokens};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use self::record::Folder;
+use self::tenant::HostedTenant;
+use super::access::Access;
+use super::apps::PATIENCE;
+use super::listener::{Address, Listener};
+use super::load::{Build, Shared};
+use super::plan::{Plan, PlannedGuest};
+use super::routes::App;
+use crate::failure::{Failure, status};
+use crate::metrics::GuestStates;
+use crate::output;
+
+mod changes;
+mod record;
+mod requests;
+mod tenant;
+
+pub(crate) const DOCUMENT: &str = include_str!("openapi.json");
+
+/// The longest id of a tenant, and the longest name of a plugin or a stage.
+const MAX_NAME: usize = 128;
+
+/// How many uploads are in memory at once. Further ones wait.
+const UPLOADS: usize = 16;
+
+/// What the configuration says about the API.
+pub(super) struct AdminSettings {
+    config: AdminConfig,
+    access: Access,
+    plans: BTreeMap<String, PlannedGuest>,
+    /// The ids and the tokens of the configuration's own tenants, and the tokens of this API. No tenant of the API can have them.
+    reserved: (HashSet<String>, HashSet<[u8; 32]>),
+}
+
+pub(super) struct Admin {
+    listen: Address,
+    folder: Folder,
+    context: RwLock<Arc<Context>>,
+    tenants: RwLock<BTreeMap<String, Arc<HostedTenant>>>,
+    /// The tenant that each token opens.
+    tokens: Mutex<HashMap<[u8; 32], String>>,
+    uploads: Arc<Semaphore>,
+}
+
+/// What a reload replaces.
+struct Context {
+    settings: AdminSettings,
+    shared: Shared,
+}
+
+/// A name is part of a path, of a file's name and of a prefix in the store.
+fn is_name(text: &str) -> bool {
+    text.len() <= MAX_NAME
+        && text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+/// The tenant and the plugin that the path of a call names.
+pub(super) fn plugin_at(path: &str) -> Option<(&str, &str)> {
+    let mut parts = path.strip_prefix('/')?.strip_prefix(AdminConfig::PATH)?.strip_prefix('/')?.split('/');
+    Some((parts.next()?, parts.next().unwrap_or_default()))
+}
+
+impl AdminSettings {
+    /// A plan with a missing secret is an error of the file, because it concerns many tenants.
+    pub(super) fn of(plan: &Plan) -> Result<Option<Self>, Failure> {
+        let Some((config, plans)) = plan.admin.clone() else { return Ok(None) };
+        let refuse = |setting: &str, why: &str| Failure::new(status::CONFIG, format!("`admin.{setting}`: {why}"));
+        Address::parse(&config.listen).map_err(|why| refuse("listen", &why))?;
+        plans.values().try_for_each(PlannedGuest::check_secrets)?;
+        let own = config.tokens.clone().map_err(|why| refuse("token", &why))?;
+        let of_guests = plan.guests.values().filter_map(|guest| guest.tokens.as_ref().ok()?.as_ref());
+        let mut tokens: HashSet<_> = of_guests.flat_map(|tokens| &tokens.0).copied().collect();
+        if !own.iter().flat_map(|own| &own.0).collect::<HashSet<_>>().into_iter().all(|token| tokens.insert(*token)) {
+            return Err(refuse("token", "also opens a guest: give the API tokens of its own"));
+        }
+        let access = own.map_or(Access::NoBrowser { needs_local_host: false }, Access::Token);
+        Ok(Some(Self {
+            config,
+            access,
+            plans,
+            reserved: (plan.guests.values().map(|guest| guest.tenant.clone()).collect(), tokens),
+        }))
+    }
+
+    pub(super) async fn check_worlds(&self) -> Result<(), Failure> {
+        for plan in self.plans.values() {
+            plan.read_world().await?;
+        }
+        Ok(())
+    }
+}
+
+impl Admin {
+    /// Reads its tenants, and waits for their builds for as long as those make progress.
+    pub(super) async fn start(settings: AdminSettings, shared: Shared) -> Result<Arc<Self>, Failure> {
+        let (listen, folder) =
+            (Address::parse(&settings.config.listen).map_err(Failure::usage)?, Folder::open(&settings.config.directory)?);
+        let (records, context) = (folder.read()?, RwLock::new(Arc::new(Context { settings, shared })));
+        let (tenants, tokens) = Default::default();
+        let admin = Arc::new(Self { listen, folder, context, tenants, tokens, uploads: Arc::new(Semaphore::new(UPLOADS)) });
+        let mut loads = JoinSet::new();
+        for record in records {
+            admin.tokens.lock().extend(record.tokens.iter().map(|token| (*token.0.as_bytes(), record.id.clone())));
+            let tenant = admin.entry(&record.id);
+            tenant.accept(&admin, record);
+            loads.spawn(tenant.refresh(Arc::clone(&admin)));
+        }
+        admin.check(Some(&admin.context().settings)).unwrap_or_else(|why| output::warn(&why.to_string()));
+        while let Ok(Some(_)) = tokio::time::timeout(PATIENCE, loads.join_next()).await {}
+        loads.detach_all();
+        Ok(admin)
+    }
+
+    pub(super) fn bind(self: &Arc<Self>) -> Result<Listener, Failure> {
+        let cannot = |why: std::io::Error| {
+            Failure::system(&format!("cannot listen on {}", self.listen), &format!("{why}: give `admin.listen` another address"))
+        };
+        let listener = Listener::bind(&self.listen).map_err(cannot)?;
+        output::note(&format!("the admin API is at {}", listener.url().map_err(cannot)?));
+        Ok(listener)
+    }
+
+    /// Refuses a reload that would take from a tenant its plan, or give its id or token to a guest.
+    pub(super) fn check(&self, edited: Option<&AdminSettings>) -> Result<(), Failure> {
+        let refuse = |why: String| Err(Failure::new(status::CONFIG, why));
+        let Some(edited) = edited else { return refuse("the removal of `[admin]` needs a restart".to_owned()) };
+        let running = self.context();
+        if matches!((&self.listen, &edited.access), (Address::Tcp(_), Access::NoBrowser { .. })) {
+            return refuse("`admin.token` is missing, and the API listens on TCP until a restart".to_owned());
+        }
+        for (name, plan) in &edited.plans {
+            let covers = |former: &PlannedGuest| former.policy.grant.caches.covers(&plan.policy.grant.caches);
+            plan.hold
+                .clone()
+                .filter(|_| running.settings.plans.get(name).is_some_and(|former| !covers(former)))
+                .map_or(Ok(()), Err)?;
+        }
+        for (id, plan) in self.all().iter().filter_map(|tenant| Some((&tenant.id, tenant.plan()?))) {
+            if !edited.plans.contains_key(&plan) {
+                return refuse(format!(
+                    "`plans.{plan}` is missing, and the tenant {id} has it: first give that tenant another plan"
+                ));
+            }
+            if edited.reserved.0.contains(id) {
+                return refuse(format!("{id} is a tenant of the admin API: give the guest of the configuration another name"));
+            }
+        }
+        match self.tokens.lock().iter().find(|(token, _)| edited.reserved.1.contains(*token)) {
+            Some((_, id)) => refuse(format!("a token of the configuration also opens the tenant {id}: give each its own")),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives all tenants their edited plans at once. Their builds follow.
+    pub(super) fn apply(self: &Arc<Self>, settings: AdminSettings, shared: Shared) {
+        *self.context.write() = Arc::new(Context { settings, shared });
+        for tenant in self.all() {
+            tenant.follow_plan(self);
+            tokio::spawn(tenant.refresh(Arc::clone(self)));
+        }
+    }
+
+    /// The route of a tenant's plugin.
+    pub(super) fn app(&self, tenant: &str, plugin: &str) -> Option<Arc<App>> {
+        self.tenants.read().get(tenant)?.app(plugin)
+    }
+
+    pub(super) fn for_metrics(&self) -> GuestStates {
+        self.apps().map(|app| (Arc::clone(&app.name), app.slot.for_metrics())).collect()
+    }
+
+    pub(super) fn builds(&self) -> Vec<Arc<Build>> {
+        self.apps().filter_map(|app| app.slot.build()).collect()
+    }
+
+    fn apps(&self) -> impl Iterator<Item = Arc<App>> {
+        self.all().into_iter().flat_map(|tenant| tenant.apps())
+    }
+
+    fn context(&self) -> Arc<Context> {
+        Arc::clone(&self.context.read())
+    }
+
+    fn all(&self) -> Vec<Arc<HostedTenant>> {
+        self.tenants.read().values().cloned().collect()
+    }
+
+    /// The place of a tenant, which may not exist yet.
+    fn entry(&self, id: &str) -> Arc<HostedTenant> {
+        Arc::clone(self.tenants.write().entry(id.to_owned()).or_insert_with(|| HostedTenant::new(id)))
+    }
+}
+
+fn tokens_of(record: &record::Record) -> BearerTokens {
+    BearerTokens(record.tokens.iter().map(|token| *token.0.as_bytes()).collect())
+}
