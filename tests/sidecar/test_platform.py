@@ -26,6 +26,13 @@ WASM = {"Content-Type": "application/wasm"}
 # What the plugin adds to a price.
 ADDED = 50
 
+# No schema can say which bytes are a build, or which references a registry has.
+SCHEMATHESIS = """
+[[operations]]
+include-operation-id = ["put_plugin", "pull_plugin", "put_stage", "pull_stage"]
+checks.positive_data_acceptance.expected-statuses = [200, 404, 422]
+"""
+
 
 @contextmanager
 def running(*command, **options):
@@ -64,6 +71,8 @@ def platform(folder):
         variables = os.environ | TOKENS | {"SERVE_URLS": " ".join(urls), "ADMIN_URLS": " ".join(admins)}
         command = [sys.executable, "-m", "uvicorn", "backend:app", "--fd", str(listener.fileno()), "--no-access-log"]
         stack.enter_context(running(*command, cwd=EXAMPLE, env=variables, pass_fds=[listener.fileno()]))
+        # If the backend does not start, requests are now refused.
+        listener.close()
         yield store, stack.enter_context(httpx.Client(base_url=f"http://127.0.0.1:{port}/customers", timeout=PATIENCE, trust_env=False))
 
 
@@ -141,12 +150,13 @@ def test_schemathesis_finds_no_fault_in_the_admin_api(tmp_path, capsys):
         # Without the name of a plan, no generated request would add a tenant.
         document["components"]["schemas"]["TenantSettings"]["properties"]["plan"]["enum"] = ["basic"]
         (tmp_path / "openapi.json").write_text(json.dumps(document))
+        (tmp_path / "schemathesis.toml").write_text(SCHEMATHESIS)
         command = [Path(sys.executable).with_name("schemathesis"), "run", "openapi.json", "--url", admin, "--no-color", "--seed", "2"]
         options = ["--header", f"Authorization: {authorization}", "--max-examples", "60"]
         # A busy machine is no fault of the API.
         options += ["--suppress-health-check", "too_slow", "--request-timeout", str(PATIENCE)]
         ended = subprocess.run([*command, *options], cwd=tmp_path, stdout=subprocess.PIPE, text=True, check=False)
     print(ended.stdout)
-    assert ended.returncode == 0 and "Tested: 10\n" in ended.stdout
+    assert ended.returncode == 0 and "Tested: 12\n" in ended.stdout
     with capsys.disabled():
         print("\nthe admin API:", *(line.strip() for line in ended.stdout.splitlines() if " generated" in line))

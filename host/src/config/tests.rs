@@ -19,8 +19,8 @@ fn uncommented_sample() -> toml::Value {
 fn config_sample_equals_the_defaults() {
     let [sample, default] = [Config::sample(), "version = 1"].map(|text| {
         // `fixed` records how the file was written, and not what it means.
-        let Config { runtime, store, lock_store, guest_policy, guests, http, fixed: _ } = Config::parse(text).unwrap();
-        format!("{:#?}", (runtime, store.builder().unwrap(), lock_store, guest_policy, guests, http))
+        let Config { runtime, store, lock_store, guest_policy, guests, http, admin, fixed: _ } = Config::parse(text).unwrap();
+        format!("{:#?}", (runtime, store.builder().unwrap(), lock_store, guest_policy, guests, http, admin))
     });
     assert_eq!(sample.lines().zip(default.lines()).find(|(sample, default)| sample != default), None);
 }

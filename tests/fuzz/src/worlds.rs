@@ -6,7 +6,7 @@ use serde_json::Value;
 use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
 use wit_bindgen_core::wit_parser::{Resolve, WorldId};
 
-use crate::openapi::{Document, callable};
+use crate::openapi::{Document, Side, callable};
 use crate::world::{Function, World};
 
 /// A world within the limits has examples and a document, whose references all exist. Returns whether there is such a world.
@@ -22,9 +22,10 @@ pub(crate) fn read(bytes: &[u8], is_within_limits: fn(&[u8]) -> bool) -> bool {
         assert!(function.description().concat().contains(&function.name()));
         assert!(function.special_type().is_some() || function.example().ends_with(')'));
     }
-    let functions = callable(&world).0;
-    let names: Vec<_> = functions.iter().map(Function::full_name).collect();
-    if let Ok(document) = Document::of(&world, names.iter().map(String::as_str).zip(functions)) {
+    for side in [Side::Exports, Side::Imports] {
+        let functions = callable(&world, side.items(&world)).0;
+        let names: Vec<_> = functions.iter().map(Function::full_name).collect();
+        let Ok(document) = Document::of(&world, side, names.iter().map(String::as_str).zip(functions)) else { continue };
         let text = String::from_utf8(document.for_route("/", &Value::Null).concat()).expect("it is text");
         match serde_json::from_str(&text) {
             Ok(document) => check_references(&document, &document),

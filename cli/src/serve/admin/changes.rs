@@ -55,7 +55,7 @@ impl Admin {
                 let mut record = former.clone().unwrap_or_else(|| Record::new(id));
                 (record.plan, record.tokens) = (plan, digests.unwrap_or(record.tokens));
                 if former.is_none() {
-                    self.on_disk(id, |folder, id| folder.check_absent(id)).await?;
+                    self.on_disk(id, Folder::check_absent).await?;
                     tenant.set_handle(self.add_to_runtime(id, planned.policy.clone())?);
                 }
                 let changed = self.commit_tokens(tenant, former.as_ref(), record).await;
@@ -114,7 +114,7 @@ impl Admin {
     pub(super) async fn remove_tenant(self: &Arc<Self>, id: &str, deletes_data: bool) -> Result<Value, Refusal> {
         self.with_entry(id, async |tenant| {
             let record = tenant.record();
-            self.on_disk(id, |folder, id| folder.remove(id)).await?;
+            self.on_disk(id, Folder::remove).await?;
             let (plugins, handle) = tenant.take();
             self.release_tokens(record.iter().flat_map(|record| &record.tokens));
             join_all(plugins.into_iter().map(Plugin::retire)).await;
@@ -175,7 +175,7 @@ impl Admin {
             if plan.as_ref() != Some(&record.plan) || plans.is_some_and(|(tried, present)| !tried.loads_like(&present)) {
                 continue;
             }
-            attempt.result.as_ref().map_err(|why| Refusal::of_build(why))?;
+            attempt.result.as_ref().map_err(Refusal::of_build)?;
             self.write_build(id, &component).await?;
             record.plugins.insert(name.to_owned(), digest);
             self.commit(&tenant, record).await?;

@@ -191,6 +191,8 @@ impl Admin {
             ["tenants"] => ("GET", None, None),
             ["tenants", id] => ("GET, PUT, DELETE", Some(id), None),
             ["tenants", id, "plugins" | "stages", name] => ("PUT, DELETE", Some(id), Some(name)),
+            // A path of its own, because generated clients take only one type of body.
+            ["tenants", id, "plugins" | "stages", name, "reference"] => ("PUT", Some(id), Some(name)),
             ["tenants", id, "invalidate" | "delete-key"] => ("POST", Some(id), None),
             _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "the admin API has no such path: see `/openapi.json`")),
         };
@@ -218,7 +220,7 @@ impl Admin {
                 query.check_rest()?;
                 self.find(&id)?;
                 *permit = Arc::clone(&self.uploads).acquire_owned().await.ok();
-                let upload = if is_json(&head) {
+                let upload = if path.get(4).is_some() {
                     Upload::Reference(json_body::<ReferenceBody, _>(&head, body).await?.reference)
                 } else {
                     Upload::Build(whole_body(&head, body, self.context().shared.runtime.max_component_size()).await?)
@@ -341,16 +343,12 @@ impl Query {
     }
 }
 
-fn is_json(head: &Parts) -> bool {
-    let essence = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
-    essence.is_some_and(|essence| essence.trim().eq_ignore_ascii_case("application/json"))
-}
-
 async fn json_body<T: DeserializeOwned, B>(head: &Parts, body: B) -> Result<T, Refusal>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>>,
 {
-    if !is_json(head) {
+    let essence = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    if !essence.is_some_and(|essence| essence.trim().eq_ignore_ascii_case("application/json")) {
         return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "this request needs `Content-Type: application/json`"));
     }
     let text = whole_body(head, body, MAX_JSON).await?;

@@ -228,7 +228,7 @@ impl HostedTenant {
     pub(super) fn show(&self) -> Option<Value> {
         let state = self.state.lock();
         let record = state.record.as_ref()?;
-        let plugins = record.plugins.iter().filter_map(|(name, digest)| Some(state.show_plugin(name, *digest)?));
+        let plugins = record.plugins.iter().filter_map(|(name, digest)| state.show_plugin(name, *digest));
         let faults = state.stages.as_ref().and_then(|load| load.peek()).map_or_default(|loaded| loaded.faults.clone());
         let stages = record.stages.iter().map(|(name, stage)| {
             let fault = faults.iter().find(|(what, _)| *what == stages::title(name, &self.id)).map(|(_, why)| why.to_string());

@@ -355,8 +355,13 @@ fn admin_needs_its_token_and_cannot_reach_the_configuration() {
         ("PUT /tenants/south", json!({ "plan": "gold" }), 409, "[bare, basic]"),
         ("PUT /tenants/south", json!({ "plan": "basic", "prefix": "own:" }), 400, "unknown field `prefix`"),
         ("PUT /tenants/..%2Fsouth", json!({ "plan": "basic" }), 400, "is no name"),
-        ("PUT /tenants/north/plugins/main", json!({ "reference": "own.wasm" }), 422, "oci://"),
-        ("PUT /tenants/north/plugins/main", json!({ "reference": "oci://127.0.0.1:1/a:1" }), 422, "[registries.\"127.0.0.1:1\"]"),
+        ("PUT /tenants/north/plugins/main/reference", json!({ "reference": "own.wasm" }), 422, "oci://"),
+        (
+            "PUT /tenants/north/plugins/main/reference",
+            json!({ "reference": "oci://127.0.0.1:1/a:1" }),
+            422,
+            "[registries.\"127.0.0.1:1\"]",
+        ),
         ("DELETE /tenants/north?delete-data=true", json!({}), 400, "no parameter"),
         ("POST /tenants/north", json!({}), 405, "GET, PUT, DELETE"),
         ("POST /own/version", json!({}), 404, "no such path"),
@@ -420,7 +425,8 @@ fn admin_pulls_from_a_listed_registry_and_then_needs_it_no_more() {
     platform.server.write("next.wasm", numbered(4));
     platform.server.run_beside(&["push", "next.wasm", &reference]).ok();
     platform.add("north", "basic");
-    let pull = |reference: &str| platform.ask_with("PUT /tenants/north/plugins/main", json!({ "reference": reference }));
+    let pull =
+        |reference: &str| platform.ask_with("PUT /tenants/north/plugins/main/reference", json!({ "reference": reference }));
     assert_eq!(pull(&reference).json["digest"], digest(numbered(4)));
     assert_eq!(pull(&registry.reference("a:2")).problem(), (422, "bad-build"));
     registry.stop();

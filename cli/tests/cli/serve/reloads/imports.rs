@@ -117,10 +117,10 @@ fn imports_have_the_paths_and_values_of_the_served_api() {
     assert_eq!(server.serving.call("/a/send-bytes", json!({ "count": 100_000 })).json, 100_000);
 
     let document = server.run_beside(&["openapi", "a", "--imports"]).ok();
-    let (document, served) = (serde_json::from_str::<Value>(&document).unwrap(), echo.ask("GET /openapi.json", JSON, "").json);
+    let (document, of_echo) = (serde_json::from_str::<Value>(&document).unwrap(), echo.ask("GET /openapi.json", JSON, "").json);
     let paths: Vec<_> = document["paths"].as_object().unwrap().keys().collect();
     assert_eq!(paths, ["/echo.bytes", "/echo.checked", "/echo.value", "/later", "/ledger.book", "/stock"]);
-    assert_eq!(document["components"]["schemas"]["Shape"], served["components"]["schemas"]["Shape"]);
+    assert_eq!(document["components"]["schemas"]["Shape"], of_echo["components"]["schemas"]["Shape"]);
 }
 
 #[test]
