@@ -17,6 +17,12 @@ pub fn is_hidden(character: char) -> bool {
     matches!(character.general_category_group(), GeneralCategoryGroup::Other | GeneralCategoryGroup::Separator)
 }
 
+/// Letters and marks that show nothing: fillers, selectors of variations, and the empty pattern of Braille.
+fn is_blank(character: char) -> bool {
+    matches!(character, '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}' | '\u{2800}' | '\u{3164}')
+        || matches!(character, '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{e0100}'..='\u{e01ef}')
+}
+
 /// A text for one line: its hidden characters are escaped.
 #[must_use]
 pub fn line(text: &str) -> Cow<'_, str> {
@@ -43,7 +49,7 @@ pub fn short_line(text: &str, max: usize) -> String {
 #[must_use]
 pub fn name(text: &str) -> Cow<'_, str> {
     // A letter with a separate accent looks like the one that includes it.
-    let is_unclear = |character| is_hidden(character) || ('\u{300}'..='\u{36f}').contains(&character);
+    let is_unclear = |character| is_hidden(character) || is_blank(character) || ('\u{300}'..='\u{36f}').contains(&character);
     if !text.starts_with(['"', ' ']) && !text.ends_with(' ') && !text.contains(is_unclear) {
         return text.into();
     }
@@ -113,6 +119,11 @@ mod tests {
     use super::*;
 
     const AWKWARD: &str = "[a\"\\\\n u{}1b\n\x1b\u{9b}\u{202e}\u{2028}\u{200b}\u{a0}\u{301}é\u{e0001}]{0,4}";
+
+    #[test]
+    fn name_shows_letters_and_marks_that_cannot_be_seen() {
+        assert_eq!(name("x\u{fe0f}y\u{3164}"), r#""x\u{fe0f}y\u{3164}""#);
+    }
 
     #[test]
     fn text_of_any_script_stays_as_it_is() {

@@ -241,7 +241,7 @@ impl Language {
             "rust" => rust_target(steps).join(WASM).join(format!("debug/rust_{kind}.wasm")),
             _ => self.component(steps, kind),
         };
-        Ok(cmd!(shell, "{program} check {component} --world {world}").run()?)
+        Ok(cmd!(shell, "{program} check {component} --world {world} --exact").run()?)
     }
 
     /// Builds a new project in which one file may have another source, unless it is up to date. `None` if that is skipped.

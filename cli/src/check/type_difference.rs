@@ -22,6 +22,8 @@ pub(super) enum Fit {
 /// A clause about the difference that is nearest to the signature. Each pair of types is compared once, however often it is used.
 pub(super) fn first_difference(of_world: &Function<'_>, of_plugin: &Function<'_>, fit: Fit) -> Option<String> {
     let (one, other, world, plugin) = (of_world.wit, of_plugin.wit, of_world.world, of_plugin.world);
+    // Only JSON can leave a part out.
+    let fit = if of_world.types().into_iter().all(|ty| world.is_plain(ty)) { fit } else { Fit::Exact };
     let mut parameters: Vec<_> = one.params.iter().map(|it| (it.name.as_str(), it.ty)).collect();
     // Parameters can be renamed. So only their names tell which one is new, and then all have to agree.
     if fit == Fit::Grown && one.params.len() > other.params.len() {
@@ -32,7 +34,8 @@ pub(super) fn first_difference(of_world: &Function<'_>, of_plugin: &Function<'_>
         let (count, plural) = (one.params.len(), if one.params.len() == 1 { "" } else { "s" });
         return Some(format!("the world has {count} parameter{plural}, and the plugin {}", other.params.len()));
     }
-    if one.result.is_some() != other.result.is_some() {
+    let is_new = |ty| fit == Fit::Grown && other.result.is_none() && matches!(world.kind(ty), Some(TypeDefKind::Option(_)));
+    if one.result.is_some() != other.result.is_some() && !one.result.is_some_and(is_new) {
         return Some(format!("only the {} has a result", if one.result.is_some() { "world" } else { "plugin" }));
     }
     let of_world = parameters.into_iter().chain(one.result.map(|ty| ("", ty)));

@@ -224,6 +224,7 @@ mod tests {
             ("{ total", "{ note: option<string>, total"),
             ("show: string", "seat: option<string>, show: string, row: option<u8>"),
             ("article: string", "article: string, shop: option<string>"),
+            ("show: string)", "show: string) -> option<u8>"),
             ("price: func", "tax: func(); price: func"),
             ("export pricing;", "export pricing; export more: interface { refund: func(); } import weather: func();"),
         ] {
@@ -237,7 +238,8 @@ mod tests {
             ("show: string", "show: string, seat: string", "the world has 2 parameters"),
             ("show: string", "play: string, seat: option<string>", "the world has 2 parameters"),
             ("food, book", "food, book, toy", "has the case `toy` only in the world"),
-            ("show: string)", "show: string) -> option<u8>", "only the world has a result"),
+            ("show: string)", "show: string) -> u8", "only the world has a result"),
+            ("show: string", "show: string, film: option<stream<u8>>", "the world has 2 parameters"),
             ("@1.2.0", "@2.0.0", "lacks the export `my:shop/pricing@2.0.0`"),
             ("export sell: func(show: string); export pricing;", "export other: func();", "lacks the export `other`"),
         ] {

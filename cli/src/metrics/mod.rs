@@ -23,12 +23,14 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use self::exact_labels::ExactLabels;
-pub(crate) use self::process::{GuestState, GuestStates};
+pub(crate) use self::guest_counts::GuestCounts;
+pub(crate) use self::process::{GuestState, GuestStates, WITHOUT_ROUTE};
 use self::progress::Progress;
 use crate::failure::Failure;
 use crate::listen::{address, next_connection};
 
 mod exact_labels;
+mod guest_counts;
 mod process;
 mod progress;
 
@@ -177,7 +179,7 @@ impl Endpoints {
     fn page(&self) -> String {
         let mut page = self.recorder.render();
         let read_guests = self.readiness.as_ref().and_then(|readiness| readiness.guests.get());
-        process::append(&mut page, &read_guests.map_or_default(|read| read()));
+        process::append(&mut page, read_guests.map_or_default(|read| read()));
         page
     }
 }

@@ -1,14 +1,15 @@
 //! The series that describe the process at the moment of a scrape.
 //!
-//! They do not pass through the recorder. Its counters have no fractions, and it would keep the digests of former builds.
+//! They do not pass through the recorder. Its counters have no fractions, and it would keep former builds and guests.
 
 use std::fmt::{Display, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bellwether::runtime::ComponentDigest;
 use metrics_exporter_prometheus::formatting::sanitize_label_value;
+use parking_lot::Mutex;
 
-use super::exact_labels;
+use super::{GuestCounts, exact_labels, guest_counts};
 
 /// The guests that have routes, by their names.
 pub(crate) type GuestStates = std::collections::BTreeMap<Arc<str>, GuestState>;
@@ -18,10 +19,14 @@ pub(crate) struct GuestState {
     pub(crate) digest: Option<ComponentDigest>,
     /// Whether its last load has failed.
     pub(crate) has_failed: bool,
+    pub(crate) counts: GuestCounts,
 }
 
+/// The requests that have reached no guest.
+pub(crate) static WITHOUT_ROUTE: LazyLock<Arc<Mutex<GuestCounts>>> = LazyLock::new(Arc::default);
+
 /// Adds the series to a page of metrics.
-pub(super) fn append(page: &mut String, guests: &GuestStates) {
+pub(super) fn append(page: &mut String, guests: GuestStates) {
     let process = metrics_process::collector::collect();
     let seconds = process.cpu_seconds_total.map(|seconds| ("", seconds));
     family(page, "process_cpu_seconds_total", "counter", "processor time in the program and in the system", seconds);
@@ -46,10 +51,18 @@ pub(super) fn append(page: &mut String, guests: &GuestStates) {
     family(page, "bellwether_guest_info", "gauge", "the build that new requests get", builds);
     let loads = guests.iter().map(|(name, it)| (format!("{{{}}}", label(name)), u8::from(!it.has_failed)));
     family(page, "bellwether_guest_last_load_successful", "gauge", "0 if a guest has its former build or none", loads);
+    let counts = guests.into_iter().map(|(name, it)| (label(&name), it.counts));
+    guest_counts::append(page, &counts.chain([(label(""), WITHOUT_ROUTE.lock().clone())]).collect::<Vec<_>>());
 }
 
 /// Each series has its labels in braces, and its value.
-fn family(page: &mut String, name: &str, kind: &str, help: &str, series: impl IntoIterator<Item = (impl Display, impl Display)>) {
+pub(super) fn family(
+    page: &mut String,
+    name: &str,
+    kind: &str,
+    help: &str,
+    series: impl IntoIterator<Item = (impl Display, impl Display)>,
+) {
     // Writing to a string cannot fail.
     for (index, (labels, value)) in series.into_iter().enumerate() {
         if index == 0 {

@@ -8,7 +8,8 @@ use super::schemas::is_option;
 use crate::world::{Function, World};
 
 /// The variables and methods of each class of openapi-python-client.
-const OF_PYTHON: [&str; 6] = ["cast", "cls", "d", "field-dict", "from-dict", "to-dict"];
+const OF_PYTHON: [&str; 8] =
+    ["additional-keys", "additional-properties", "cast", "cls", "d", "field-dict", "from-dict", "to-dict"];
 
 /// A sentence for each pitfall in the clients of these functions.
 pub(crate) fn pitfalls(world: &World, functions: &[Function<'_>]) -> Vec<String> {
@@ -52,7 +53,10 @@ fn of_fields(world: &World, fields: &[(&str, Type)]) -> impl Iterator<Item = Str
     let (mut notes, mut options) = (Vec::new(), HashMap::new());
     for &(name, ty) in fields {
         // The dictionary `d` is needed only for a further field.
-        if OF_PYTHON.contains(&name) && (name != "d" || fields.len() > 1) {
+        let is_taken = OF_PYTHON.contains(&name) && (name != "d" || fields.len() > 1);
+        // The loop over a list `line` has the variables `line_item` and `line_item_data`.
+        let list = ["-item", "-item-data"].into_iter().find_map(|end| types.get(name.strip_suffix(end)?));
+        if is_taken || list.is_some_and(|ty| is_list(world, *ty)) {
             notes.push(format!("a client of openapi-python-client has its own use for the name `{name}`: rename it"));
         }
         let is_field = |other: Option<&str>| other.is_some_and(|other| types.contains_key(other));
@@ -73,4 +77,27 @@ fn of_fields(world: &World, fields: &[(&str, Type)]) -> impl Iterator<Item = Str
         }
     }
     notes.into_iter()
+}
+
+fn is_list(world: &World, ty: Type) -> bool {
+    match world.kind(ty) {
+        Some(Kind::Option(inner)) => is_list(world, *inner),
+        kind => matches!(kind, Some(Kind::List(_) | Kind::Tuple(_) | Kind::Flags(_))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn field_that_a_client_in_python_overwrites_gets_a_warning() {
+        for (fields, count) in
+            [("line-item: u8, line: list<u32>", 1), ("line-item: u8, line: u32", 0), ("additional-properties: u8", 1)]
+        {
+            let world =
+                World::of_text(&format!("package a:b; world c {{ record order {{ {fields} }} export place: func(it: order); }}"));
+            assert_eq!(pitfalls(&world, &world.functions(world.exports())).len(), count, "{fields}");
+        }
+    }
 }

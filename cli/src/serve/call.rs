@@ -4,13 +4,12 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use bellwether::runtime::{CallMeter, GuestError, HttpGuest, ResponseBody};
+use bellwether::runtime::{CallMeter, GuestError, HttpGuest, PluginErr, ResponseBody};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response};
 use http_body::Body;
 use tracing::Instrument as _;
 
-use super::call_metrics;
 use super::plugin::ServedApi;
 use super::routes::App;
 use crate::traces;
@@ -47,13 +46,27 @@ impl Call<'_> {
             span.in_scope(|| log_stack(&response));
         }
         if self.has_metrics {
-            call_metrics::count(self.app, function, &response, usage.processor_time);
+            self.app.slot.counts.lock().call(function, outcome(&response), usage.processor_time);
         }
         let time = format!("{}.{:06}", usage.processor_time.as_secs(), usage.processor_time.subsec_micros());
         for (name, text) in [(CALL_ID, id), (DIGEST, format!("sha256:{}", plugin.digest())), (CPU_TIME, time)] {
             response.headers_mut().extend(HeaderValue::try_from(text).ok().map(|value| (name, value)));
         }
         response
+    }
+}
+
+/// For a failure, that is the last word of the type of its problem details.
+fn outcome<B>(response: &Response<B>) -> &'static str {
+    match response.status().as_u16() {
+        200 if response.extensions().get::<PluginErr>().is_some() => "err",
+        200 => "ok",
+        429 | 503 => "refused",
+        501 => "not-implemented",
+        502 => "platform",
+        504 => "timeout",
+        500.. => "trap",
+        _ => "bad-request",
     }
 }
 

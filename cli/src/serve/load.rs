@@ -165,7 +165,7 @@ impl Load {
         let _permit = shared.permits.acquire().await;
         let component = match read {
             Some(read) => read.component,
-            None => shared.runtime.fetch(plan.source()?).await?,
+            None => shared.runtime.fetch(plan.source()?).await?.renamed(&plan.title),
         };
         attempt.origin.manifest = component.manifest_digest();
         let trial = trial_of(component.digest());

@@ -129,7 +129,8 @@ fn examine(
         return Err(why);
     }
     if matches!(info.kind(), ComponentKind::HttpHandler { .. }) && platform.is_none() {
-        return Err("handles HTTP requests, and is no plugin: serve it by a route without `plugin = true`".to_owned());
+        return Err("handles HTTP requests, and is no plugin: serve it by a route of the configuration without `plugin = true`"
+            .to_owned());
     }
     let (own, needed) = (world_source::of_component(component, trial)?, info.platform_imports().collect::<Vec<_>>());
     let (of_platform, mut has_imports) = (needed.iter().copied().collect::<HashSet<_>>(), false);

@@ -1,26 +1,38 @@
 //! Reports each request once to the metrics, the access log and its trace, however it ends.
 
+use std::error::Error;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bellwether::spans;
 use bytes::Bytes;
 use http::{Response, StatusCode, header};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
+use parking_lot::Mutex;
 use tracing::Span;
 
 use super::access_log::Entry;
 use super::activity::Activity;
-use super::request_metrics::{self, CLIENT_CLOSED, Culprit};
 use super::request_trace;
+use crate::metrics::{GuestCounts, WITHOUT_ROUTE};
+
+/// The status of a request whose client has left before the response, as in nginx.
+const CLIENT_CLOSED: u16 = 499;
+
+/// The side that has ended a response too early.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Culprit {
+    Handler,
+    /// It has left while it waited for the handler.
+    Client,
+}
 
 /// A request, until its response has ended. hyper tells of a client that leaves only by dropping this.
 pub(super) struct RequestRecord {
-    /// Empty without a route.
-    guest: Arc<str>,
+    counts: Arc<Mutex<GuestCounts>>,
     log: Option<Entry>,
     span: Span,
     activity: Arc<Activity>,
@@ -40,8 +52,15 @@ enum Phase {
 }
 
 impl RequestRecord {
-    pub(super) fn new(guest: Arc<str>, log: Option<Entry>, span: Span, activity: Arc<Activity>) -> Self {
-        Self { guest, log, span, activity, began: Instant::now(), phase: Phase::BeforeHead }
+    pub(super) fn new(counts: Option<&Arc<Mutex<GuestCounts>>>, log: Option<Entry>, span: Span, activity: Arc<Activity>) -> Self {
+        Self {
+            counts: Arc::clone(counts.unwrap_or(&WITHOUT_ROUTE)),
+            log,
+            span,
+            activity,
+            began: Instant::now(),
+            phase: Phase::BeforeHead,
+        }
     }
 
     pub(super) fn respond<B>(&mut self, response: &Response<B>) {
@@ -53,7 +72,7 @@ impl RequestRecord {
     }
 
     fn count(&mut self, status: u16) {
-        request_metrics::count(&self.guest, status, self.began.elapsed());
+        self.counts.lock().request(status, self.began.elapsed());
         if let Some(log) = &mut self.log {
             log.status = status;
         }
@@ -73,7 +92,7 @@ impl RequestRecord {
     fn break_off(&mut self, culprit: Culprit) {
         if !matches!(std::mem::replace(&mut self.phase, Phase::Ended), Phase::Ended) {
             spans::fail(&self.span, if culprit == Culprit::Handler { "body_broken" } else { "client_closed" });
-            request_metrics::count_incomplete(&self.guest, culprit);
+            self.counts.lock().incomplete_response(if culprit == Culprit::Handler { "handler" } else { "client" });
         }
     }
 }
@@ -95,7 +114,19 @@ impl Drop for RequestRecord {
     }
 }
 
-pub(super) type AnyBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
+/// hyper answers a malformed head by itself, and reports that only in the error of the connection.
+pub(super) fn count_if_malformed(of_connection: &(dyn Error + 'static)) {
+    let Some(why) = of_connection.downcast_ref::<hyper::Error>().filter(|why| why.is_parse()) else { return };
+    let status = match why.is_parse_too_large() {
+        // Only the text tells the two apart.
+        true if why.to_string().contains("URI") => 414,
+        true => 431,
+        false => 400,
+    };
+    WITHOUT_ROUTE.lock().request(status, Duration::ZERO);
+}
+
+pub(super) type AnyBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
 
 /// A response's body, whose end completes the record.
 pub(super) struct RecordedBody {

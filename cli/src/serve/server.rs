@@ -21,10 +21,10 @@ use super::admin::{self, Admin};
 use super::call::{self, Call};
 use super::forwarded::Peer;
 use super::listener::{Accepted, Listener};
-use super::request_record::{AnyBody, RecordedBody, RequestRecord};
+use super::request_record::{self, AnyBody, RecordedBody, RequestRecord};
 use super::routes::{App, Routes, boxed, plain_response};
 use super::unread_body::RequestBody;
-use super::{Options, call_metrics, request_metrics, request_trace};
+use super::{Options, request_trace};
 use crate::metrics::{GuestStates, Readiness};
 
 /// The most requests at once on a connection of HTTP/2.
@@ -50,6 +50,8 @@ pub(super) struct Server {
     admin: Option<Arc<Admin>>,
     /// Whether this is the server of the admin API, which reaches no guest.
     is_for_admin: bool,
+    /// A permit for each further connection.
+    places: Arc<Semaphore>,
     readiness: Readiness,
     http: auto::Builder<TokioExecutor>,
     /// Gets the argument of [`Server::drain`]. The listener and each connection have a receiver.
@@ -73,8 +75,6 @@ impl Server {
         options: &Options,
         admin: Option<Arc<Admin>>,
     ) -> Arc<Self> {
-        request_metrics::describe();
-        call_metrics::describe();
         let mut http = auto::Builder::new(TokioExecutor::new());
         // The activity of a connection also ends a head that does not arrive, and costs no timer for each request.
         http.http1().header_read_timeout(None).max_headers(HeadLimits::FIELDS).max_buf_size(HeadLimits::ON_THE_WIRE as usize);
@@ -89,6 +89,7 @@ impl Server {
             explains: options.explain,
             admin,
             is_for_admin: false,
+            places: Arc::new(Semaphore::new(connections)),
             readiness,
             http,
             draining,
@@ -96,7 +97,7 @@ impl Server {
         // Weak, because the access log writes its last lines when the server is dropped.
         let shown = Arc::downgrade(&server);
         server.readiness.show_guests(move || shown.upgrade().map_or_default(|server| server.for_metrics()));
-        tokio::spawn(Arc::clone(&server).accept(listener, connections, of_listener));
+        tokio::spawn(Arc::clone(&server).accept(listener, of_listener));
         server
     }
 
@@ -110,12 +111,18 @@ impl Server {
             explains: false,
             admin: self.admin.clone(),
             is_for_admin: true,
+            places: Arc::new(Semaphore::new(ADMIN_CONNECTIONS)),
             readiness: self.readiness.clone(),
             http: self.http.clone(),
             draining,
         });
-        tokio::spawn(Arc::clone(&server).accept(listener, ADMIN_CONNECTIONS, of_listener));
+        tokio::spawn(Arc::clone(&server).accept(listener, of_listener));
         server
+    }
+
+    /// The admin API has few connections, so idle ones must not get all of them.
+    fn keeps_connections(&self) -> bool {
+        self.readiness.is_ready() && (!self.is_for_admin || self.places.available_permits() >= ADMIN_CONNECTIONS / 2)
     }
 
     fn for_metrics(&self) -> GuestStates {
@@ -184,10 +191,9 @@ impl Server {
         }
     }
 
-    async fn accept(self: Arc<Self>, listener: Listener, connections: usize, mut draining: watch::Receiver<Option<Duration>>) {
-        let places = Arc::new(Semaphore::new(connections));
+    async fn accept(self: Arc<Self>, listener: Listener, mut draining: watch::Receiver<Option<Duration>>) {
         loop {
-            let next = async { (Arc::clone(&places).acquire_owned().await.ok(), listener.next().await) };
+            let next = async { (Arc::clone(&self.places).acquire_owned().await.ok(), listener.next().await) };
             tokio::select! {
                 biased;
                 _ = linger(&mut draining) => break,
@@ -222,7 +228,7 @@ impl Server {
             tokio::select! {
                 biased;
                 served = serving => if let Err(why) = served {
-                    request_metrics::count_if_malformed(&*why);
+                    request_record::count_if_malformed(&*why);
                     tracing::debug!(%client, "a connection ended: {why}");
                 },
                 () = activity.stalled(idle_timeout) => tracing::debug!(%client, "a client stood still for {idle_timeout:?}"),
@@ -250,8 +256,7 @@ impl Connection {
         let (span, trace) = request_trace::begin(&mut request, client, app.as_ref().map(|app| app.path.as_str()));
         let log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
         let mut record = (*has_metrics || log.is_some() || !span.is_disabled()).then(|| {
-            let guest = app.as_ref().map_or_default(|app| Arc::clone(&app.name));
-            Box::new(RequestRecord::new(guest, log, span.clone(), Arc::clone(&self.activity)))
+            Box::new(RequestRecord::new(app.as_ref().map(|app| &app.slot.counts), log, span.clone(), Arc::clone(&self.activity)))
         });
         let is_plugin = app.as_ref().is_some_and(|app| app.is_plugin);
         let app = match app {
@@ -269,7 +274,7 @@ impl Connection {
                 Ok(app) => self.server.ask(&app, request, begins_trace).instrument(span).await,
                 Err(refusal) => *refusal,
             };
-            if is_http1 && !self.server.readiness.is_ready() {
+            if is_http1 && !self.server.keeps_connections() {
                 // This fails only for a head with 32,768 headers.
                 let _ = response.headers_mut().try_insert(header::CONNECTION, HeaderValue::from_static("close"));
             }

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::call_metrics::FunctionLabels;
 use super::load::Build;
-use crate::metrics::GuestState;
+use crate::metrics::{GuestCounts, GuestState};
 
 pub(super) struct Slot {
     state: watch::Sender<State>,
-    pub(super) function_labels: FunctionLabels,
+    pub(super) counts: Arc<Mutex<GuestCounts>>,
 }
 
 struct State {
@@ -24,7 +24,7 @@ impl Slot {
     /// Its first build is being loaded.
     pub(super) fn new() -> Arc<Self> {
         let state = watch::Sender::new(State { build: None, is_loading: true, has_failed: false });
-        Arc::new(Self { state, function_labels: FunctionLabels::default() })
+        Arc::new(Self { state, counts: Arc::default() })
     }
 
     pub(super) fn build(&self) -> Option<Arc<Build>> {
@@ -53,6 +53,7 @@ impl Slot {
 
     pub(super) fn for_metrics(&self) -> GuestState {
         let state = self.state.borrow();
-        GuestState { digest: state.build.as_ref().map(|build| build.handler.digest()), has_failed: state.has_failed }
+        let digest = state.build.as_ref().map(|build| build.handler.digest());
+        GuestState { digest, has_failed: state.has_failed, counts: self.counts.lock().clone() }
     }
 }

@@ -66,29 +66,48 @@ pub(super) fn title(stage: &str, tenant: &str) -> String {
     format!("the stage {stage} of {tenant}")
 }
 
-pub(super) fn of_tenant(former: StageLoad, tenant: Tenant, planned: Vec<ConfiguredStage>, registries: Registries) -> StageLoad {
+/// After a fault, no stage is removed or ceases to be a default. The tenant would otherwise write a format that nobody has chosen.
+pub(super) fn of_tenant(
+    former: StageLoad,
+    tenant: Tenant,
+    mut planned: Vec<ConfiguredStage>,
+    registries: Registries,
+) -> StageLoad {
     let load = async move {
         let (mut former, mut loaded) = (former.await.own.clone(), LoadedStages::default());
         let title = |stage: &ConfiguredStage| title(stage.name(), tenant.id());
-        for (stage, _) in former.extract_if(.., |(stage, _)| planned.iter().all(|other| other.name() != stage.name())) {
-            loaded.removed.extend(tenant.remove_stage(stage.name()).ok().map(|()| title(&stage)));
-        }
-        for stage in planned {
-            let present = former.iter().find(|(other, _)| other.name() == stage.name()).cloned();
+        let is_demoted = |stage: &ConfiguredStage, former: &[(ConfiguredStage, _)]| {
+            !stage.options().by_default && former.iter().any(|(it, _)| it.name() == stage.name() && it.options().by_default)
+        };
+        planned.sort_by_key(|stage| is_demoted(stage, &former));
+        for stage in &planned {
+            let waits = is_demoted(stage, &former).then(|| loaded.check().err()).flatten();
+            let present = former.extract_if(.., |(other, _)| other.name() == stage.name()).next();
             let versions = stage.files().map(FileVersion::settled).collect::<Option<Vec<_>>>();
             let is_same =
-                versions.is_some() && present.as_ref().is_some_and(|(other, of_other)| *other == stage && *of_other == versions);
-            match if is_same { Ok(false) } else { stage.load_from(&tenant, registries.clone()).await } {
+                versions.is_some() && present.as_ref().is_some_and(|(other, of_other)| other == stage && *of_other == versions);
+            let result = match waits {
+                Some(why) => Err(why),
+                None if is_same => Ok(false),
+                None => stage.load_from(&tenant, registries.clone(), &planned).await.map_err(Failure::from),
+            };
+            match result {
                 Ok(is_new) => {
-                    loaded.changed.extend(is_new.then(|| title(&stage)));
-                    loaded.own.push((stage, versions));
+                    loaded.changed.extend(is_new.then(|| title(stage)));
+                    loaded.own.push((stage.clone(), versions));
                 }
                 Err(why) => {
-                    loaded.faults.push((title(&stage), why.into()));
+                    loaded.faults.push((title(stage), why));
                     loaded.own.extend(present);
                 }
             }
         }
+        if loaded.faults.is_empty() {
+            loaded
+                .removed
+                .extend(former.drain(..).filter_map(|(it, _)| tenant.remove_stage(it.name()).ok().map(|()| title(&it))));
+        }
+        loaded.own.extend(former);
         Arc::new(loaded)
     };
     load.boxed().shared()

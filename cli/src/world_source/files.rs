@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bellwether::config::ConfiguredGuest;
+use bellwether::printable::{MAX_TEXT, short_line};
 use bellwether::runtime::{ComponentDigest, ReadingTrial};
 use clap::Args;
 use serde_json::json;
@@ -146,7 +147,7 @@ impl WitFiles {
         })?;
         let id = resolve.select_world(&[package], name).map_err(|_| {
             let package = &resolve.packages[package];
-            let worlds = package.worlds.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            let worlds = short_line(&package.worlds.keys().map(String::as_str).collect::<Vec<_>>().join(", "), MAX_TEXT);
             Failure::usage(match name {
                 _ if worlds.is_empty() => format!("the package {} has no world: give --world the file that has it", package.name),
                 Some(name) => format!("the package {} has no world {name:?}: give --world-name one of {worlds}", package.name),

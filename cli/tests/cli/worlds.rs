@@ -27,7 +27,7 @@ pub(crate) fn run_in(folder: &impl AsRef<Path>, args: &[&str]) -> Ended {
 
 fn check(package: &str, world: &str) -> Ended {
     let files = folder(&[("shop.wit", world.as_bytes())]);
-    run_in(&files, &["check", &built(package), "--world", "shop.wit"])
+    run_in(&files, &["check", &built(package), "--world", "shop.wit", "--exact"])
 }
 
 #[test]

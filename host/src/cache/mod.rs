@@ -158,6 +158,8 @@ pub struct Caches {
     account: Option<Arc<Account>>,
     /// See [`Pipeline::stage_set`].
     stage_set: u64,
+    /// A tenant's own stages, and the platform's defaults that they replace. So a change of its default loses no entry.
+    further_reads: Arc<[(StageKind, StageChoice)]>,
     /// For the reads of all guests of the tenant together.
     tenant_memory: Option<Arc<TenantReadMemory>>,
     named_keys: NamedKeys,
@@ -240,6 +242,7 @@ impl Caches {
             tenant,
             account: None,
             stage_set: 0,
+            further_reads: Arc::default(),
             tenant_memory: None,
             named_keys: NamedKeys::default(),
             defaults: Arc::default(),
@@ -333,6 +336,7 @@ impl Caches {
         settings.reads_serializers.extend(serializer.filter(|stage| self.stages.serializer(stage).is_ok()));
         let compressor = policy.rewritten_to(StageKind::Compressor, &settings);
         settings.reads_compressors.extend(compressor.filter(|stage| self.stages.compressor(stage).is_ok()));
+        policy.add_reads(&self.further_reads, own, &mut settings);
         let (identity, serializer) = (self.stages.identity(&settings.identity)?, self.stages.serializer(&settings.serializer)?);
         let compressor = self.stages.compressor(&settings.compressor)?;
         let pipeline = Pipeline {

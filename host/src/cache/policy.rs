@@ -163,6 +163,27 @@ impl<'a> Policy<'a> {
         Some(self.stage(kind).named(kind)).filter(|platform| platform != chosen && !reads.contains(platform))
     }
 
+    /// Lets a cache read with these stages too, unless its caller has chosen that kind of stage, or the platform has pinned it.
+    pub(super) fn add_reads(
+        self,
+        further: &[(StageKind, StageChoice)],
+        own: &CacheSettings,
+        settings: &mut ResolvedSettings<'_>,
+    ) {
+        for (kind, stage) in further {
+            let (chosen, reads, list) = match kind {
+                StageKind::Identity => continue,
+                StageKind::Serializer => (&settings.serializer, &mut settings.reads_serializers, Pinned::ReadsSerializers),
+                StageKind::Compressor => (&settings.compressor, &mut settings.reads_compressors, Pinned::ReadsCompressors),
+            };
+            let is_chosen = own.chosen_stage(*kind).is_some_and(|choice| *choice != StageChoice::Default);
+            let is_fixed = settings.bare || is_chosen || self.pins(list) || self.pins(Pinned::stage(*kind));
+            if !is_fixed && chosen != stage && !reads.contains(stage) {
+                reads.push(stage.clone());
+            }
+        }
+    }
+
     pub(super) fn platform_keyring(self) -> Option<&'a Keyring> {
         self.get(|it| it.encryption.as_ref())?.as_ref()
     }

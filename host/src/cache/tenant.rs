@@ -55,6 +55,19 @@ impl Caches {
         caches
     }
 
+    /// The same with a tenant's `own` stages, whose entries its caches can all read.
+    pub(crate) fn with_stages_of_tenant(
+        &self,
+        stages: Stages,
+        own: &[(StageKind, String)],
+        defaults: &[(StageKind, String)],
+    ) -> Self {
+        let of_platform = |kind| (kind, self.defaults.settings.chosen_stage(kind).unwrap_or(&StageChoice::Default).named(kind));
+        let own = own.iter().map(|(kind, name)| (*kind, StageChoice::Named(name.clone())));
+        let further_reads = own.chain(defaults.iter().map(|(kind, _)| of_platform(*kind))).collect();
+        Self { further_reads, ..self.with_own_stages(stages, defaults) }
+    }
+
     /// Waits for the fills that are pending now under the prefix.
     pub(crate) fn wait_for_fills(&self) -> impl Future<Output = ()> + use<> {
         Box::pin(super::pending_fills::wait_for(self.ongoing.in_process.await_fills(self.prefix.as_str())))

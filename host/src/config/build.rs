@@ -83,7 +83,14 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         runtime = runtime.cache_settings(name, settings);
     }
     let mut own_stages = Vec::new();
+    let of_platform: Vec<_> = file.stages.iter().filter(|stage| stage.tenant.is_none()).map(|stage| stage.name.clone()).collect();
     for mut stage in file.stages {
+        if stage.tenant.is_some() && of_platform.contains(&stage.name) {
+            return Err(Refused::Conflict(
+                "stage.name",
+                format!("is {:?} for a tenant and for the platform: rename one", stage.name),
+            ));
+        }
         match (stage.tenant.is_some(), stage.shared, stage.by_default) {
             (true, true, _) => return Err(Refused::Field("stage.shared", "has no effect with `tenant`: keep one of them")),
             (false, _, true) => {

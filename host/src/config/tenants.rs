@@ -52,16 +52,17 @@ impl ConfiguredStage {
     /// # Errors
     /// As [`Tenant::add_stage`] and [`Tenant::replace_stage`].
     pub async fn load(&self, tenant: &Tenant) -> Result<bool, Error> {
-        Box::pin(tenant.set_stage(&self.name, self.source(), self.options.clone())).await
+        Box::pin(tenant.set_stage(&self.name, self.source(), self.options.clone(), &[])).await
     }
 
-    /// The same with other registries than those of the tenant's runtime.
+    /// The same with other registries than those of the tenant's runtime. Of `all` its stages, only one of each kind can be the default.
     ///
     /// # Errors
     /// As [`ConfiguredStage::load`].
     #[doc(hidden)]
-    pub async fn load_from(&self, tenant: &Tenant, registries: Registries) -> Result<bool, Error> {
-        Box::pin(tenant.set_stage(&self.name, self.source().registries(registries), self.options.clone())).await
+    pub async fn load_from(&self, tenant: &Tenant, registries: Registries, all: &[Self]) -> Result<bool, Error> {
+        let defaults: Vec<_> = all.iter().filter(|stage| stage.options.by_default).map(Self::name).collect();
+        Box::pin(tenant.set_stage(&self.name, self.source().registries(registries), self.options.clone(), &defaults)).await
     }
 }
 

@@ -551,6 +551,7 @@ fn config_schema_has_the_settings_of_the_parser() {
         ("[[http.route]]\nwrong = 1", "/properties/http/properties/route/items/properties"),
         ("[guest.quotas]\nwrong = 1", "/properties/guest/properties/quotas/properties"),
         ("[metrics]\nwrong = 1", "/properties/metrics/properties"),
+        ("[admin]\nwrong = 1", "/properties/admin/properties"),
         ("[code]\nwrong = 1", "/properties/code/properties"),
         ("[guests.a]\nwrong = 1", "/properties/guests/additionalProperties/properties"),
     ] {
@@ -560,7 +561,7 @@ fn config_schema_has_the_settings_of_the_parser() {
     let of_name = names("/properties/guests/additionalProperties/properties");
     assert_eq!(
         of_name.difference(&unnamed).collect::<Vec<_>>(),
-        ["component", "prefix", "sha256", "shared_prefix", "token", "world", "world_name"]
+        ["component", "imports", "prefix", "sha256", "shared_prefix", "tenant", "token", "world", "world_name"]
     );
     let described = schema.pointer("/properties/guest/properties/memory").unwrap();
     assert_eq!(

@@ -2,21 +2,33 @@
 
 use std::sync::Arc;
 
-use bellwether::runtime::{ComponentDigest, FetchedComponent, GuestPolicy, Usage};
-use futures_util::future::join_all;
+use bellwether::runtime::{ComponentDigest, FetchedComponent, GuestPolicy};
+use futures_util::future::{OptionFuture, join_all};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::Admin;
 use super::record::{Digest, Folder, Record, StageRecord};
 use super::requests::Refusal;
-use super::tenant::{HostedTenant, Plugin, show_usage};
+use super::tenant::{HostedTenant, Plugin, show_stage, show_usage};
 use crate::failure::Failure;
 use crate::output;
 use crate::serve::load::{Origin, Read};
 
 /// The most plugins of one tenant.
 const MAX_PLUGINS: usize = 64;
+
+/// For how many removed tenants the usage is kept.
+const REMEMBERED: usize = 1024;
+
+/// The format of a new stage without one. With a name, each later build has to read what the present one writes.
+const FIRST_FORMAT: &str = "1";
+
+/// The options of a stage. It keeps those that are not given.
+pub(super) struct StageChoices {
+    pub(super) format: Option<String>,
+    pub(super) by_default: Option<bool>,
+}
 
 fn unknown(id: &str) -> Refusal {
     Refusal::new(StatusCode::NOT_FOUND, format!("the admin API has no tenant {id}: add it with `PUT /tenants/{id}`"))
@@ -32,7 +44,7 @@ impl Admin {
     }
 
     pub(super) fn show(&self, id: &str) -> Result<Value, Refusal> {
-        self.find(id)?.show().ok_or_else(|| unknown(id))
+        self.tenants.read().get(id).cloned().and_then(|tenant| tenant.show()).ok_or_else(|| unknown(id))
     }
 
     /// Adds a tenant, or sets its plan and tokens. Without `tokens`, it keeps those that it has.
@@ -43,33 +55,44 @@ impl Admin {
         tokens: Option<Vec<String>>,
     ) -> Result<Value, Refusal> {
         let digests = tokens.map(|tokens| tokens.iter().map(|token| Digest(ComponentDigest::of(token.as_bytes()))).collect());
-        let (tenant, has_new_plan) = self
+        let present = self.find(id).ok().filter(|tenant| tenant.plan().is_some_and(|former| former != plan));
+        let loading = OptionFuture::from(present.as_ref().map(|tenant| tenant.loading.lock())).await;
+        // A build that stayed although it does not fit would keep imports that the plan withdraws.
+        if let Some(tenant) = present.as_ref().filter(|_| self.context().settings.plans.contains_key(&plan))
+            && let Some(why) = tenant.misfit(self, &plan).await
+        {
+            return Err(conflict(why));
+        }
+        let shown = self
             .with_entry(id, async |tenant| {
                 let (context, former) = (self.context(), tenant.record());
                 let Some(planned) = context.settings.plans.get(&plan) else {
                     let known = context.settings.plans.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
                     return Err(conflict(format!("the configuration has no plan {plan:?}: name one of [{known}]")));
                 };
-                let has_new_plan = former.as_ref().is_some_and(|former| former.plan != plan);
-                planned.hold.clone().filter(|_| has_new_plan).map_or(Ok(()), Err)?;
+                planned.hold.clone().filter(|_| present.is_some()).map_or(Ok(()), Err)?;
                 let mut record = former.clone().unwrap_or_else(|| Record::new(id));
                 (record.plan, record.tokens) = (plan, digests.unwrap_or(record.tokens));
                 if former.is_none() {
+                    if tenant.exists() {
+                        return Err(conflict(format!("the removal of {id} has failed: repeat it first")));
+                    }
                     self.on_disk(id, Folder::check_absent).await?;
                     tenant.set_handle(self.add_to_runtime(id, planned.policy.clone())?);
+                    self.removed.lock().retain(|(other, _)| other != id);
                 }
                 let changed = self.commit_tokens(tenant, former.as_ref(), record).await;
                 if let (Err(_), None, Ok(handle)) = (&changed, &former, tenant.handle()) {
-                    tenant.take();
+                    tenant.forget();
                     handle.remove().await;
                 }
-                changed.map(|()| (Arc::clone(tenant), has_new_plan))
+                changed.map(|()| tenant.show().unwrap_or_default())
             })
             .await?;
-        if has_new_plan {
-            tenant.refresh(Arc::clone(self)).await;
-        }
-        self.show(id)
+        drop(loading);
+        let Some(tenant) = present else { return Ok(shown) };
+        Arc::clone(&tenant).refresh(Arc::clone(self)).await;
+        Ok(tenant.show().unwrap_or(shown))
     }
 
     /// No token opens two tenants, not even while a record is written.
@@ -111,22 +134,27 @@ impl Admin {
     }
 
     /// Removes a tenant after its last call. Its data can also be deleted after it is gone.
+    ///
+    /// The record goes last. So a tenant whose data may be left is still there, and no new one takes that data over.
     pub(super) async fn remove_tenant(self: &Arc<Self>, id: &str, deletes_data: bool) -> Result<Value, Refusal> {
         self.with_entry(id, async |tenant| {
-            let record = tenant.record();
-            self.on_disk(id, Folder::remove).await?;
-            let (plugins, handle) = tenant.take();
-            self.release_tokens(record.iter().flat_map(|record| &record.tokens));
+            let (plugins, handle) = tenant.leave();
             join_all(plugins.into_iter().map(Plugin::retire)).await;
             let handle = match handle {
                 Some(handle) => handle,
                 None => self.add_to_runtime(id, GuestPolicy::default())?,
             };
-            let usage: Usage = handle.remove().await;
+            let usage = handle.remove().await;
             let deleted = if deletes_data { handle.delete_data().await.map_err(Failure::from)? } else { 0 };
-            if record.is_some() {
+            self.on_disk(id, Folder::remove).await?;
+            let mut removed = self.removed.lock();
+            if let Some(record) = tenant.forget() {
+                self.release_tokens(record.tokens.iter());
+                removed.push_front((id.to_owned(), usage));
+                removed.truncate(REMEMBERED);
                 output::note(&format!("removed the tenant {id}"));
             }
+            let usage = removed.iter().find(|(other, _)| other == id).map_or_default(|(_, usage)| *usage);
             Ok(json!({ "usage": show_usage(&usage), "deleted_entries": deleted }))
         })
         .await
@@ -144,7 +172,7 @@ impl Admin {
             // A removal before this change has taken the entry out.
             if self.tenants.read().get(id).is_some_and(|present| Arc::ptr_eq(present, &tenant)) {
                 let changed = change(&tenant).await;
-                if tenant.plan().is_none() {
+                if !tenant.exists() {
                     self.tenants.write().remove(id);
                 }
                 return changed;
@@ -165,14 +193,14 @@ impl Admin {
             return Err(conflict(format!("a tenant can have {MAX_PLUGINS} plugins: remove one first")));
         }
         loop {
-            let (plan, context) = (tenant.plan(), self.context());
-            let attempt = tenant.load(self, name, digest, Some(Read::new(Origin::default(), component.clone()))).await;
+            let (plan, context) = (tenant.plan().ok_or_else(|| unknown(id))?, self.context());
+            let attempt = tenant.load(self, &plan, name, digest, Some(Read::new(Origin::default(), component.clone()))).await;
             let _writing = tenant.writing.lock().await;
             let mut record = tenant.record().ok_or_else(|| unknown(id))?;
             // The build was tried under a plan that the tenant no longer has. If only the files of a world have changed, the reload
             // tries it again afterwards.
             let plans = context.settings.plans.get(&record.plan).zip(self.context().settings.plans.get(&record.plan).cloned());
-            if plan.as_ref() != Some(&record.plan) || plans.is_some_and(|(tried, present)| !tried.loads_like(&present)) {
+            if plan != record.plan || plans.is_some_and(|(tried, present)| !tried.loads_like(&present)) {
                 continue;
             }
             attempt.result.as_ref().map_err(Refusal::of_build)?;
@@ -189,8 +217,10 @@ impl Admin {
     /// Answers after the plugin's last call.
     pub(super) async fn remove_plugin(self: &Arc<Self>, id: &str, name: &str) -> Result<(), Refusal> {
         let tenant = self.find(id)?;
+        // Until that call, so that a repeated request waits too.
+        let _loading = tenant.loading.lock().await;
         let gone = {
-            let (_loading, _writing) = (tenant.loading.lock().await, tenant.writing.lock().await);
+            let _writing = tenant.writing.lock().await;
             let mut record = tenant.record().ok_or_else(|| unknown(id))?;
             record.plugins.remove(name);
             let gone = self.commit(&tenant, record).await?;
@@ -206,30 +236,37 @@ impl Admin {
         self: &Arc<Self>,
         id: &str,
         name: &str,
-        stage: Option<(StageRecord, FetchedComponent)>,
-    ) -> Result<(), Refusal> {
+        upload: Option<(StageChoices, FetchedComponent)>,
+    ) -> Result<Option<Value>, Refusal> {
         let tenant = self.find(id)?;
+        let loading = tenant.loading.lock().await;
+        let former = tenant.record().and_then(|mut record| record.stages.remove(name));
+        let stage = upload.as_ref().map(|(StageChoices { format, by_default }, component)| StageRecord {
+            digest: Digest(component.digest()),
+            format: format.as_ref().or(former.as_ref().map(|it| &it.format)).map_or(FIRST_FORMAT, String::as_str).to_owned(),
+            by_default: by_default.unwrap_or(former.is_some_and(|it| it.by_default)),
+        });
         let edited = || {
             let mut record = tenant.record().ok_or_else(|| unknown(id))?;
             match &stage {
-                Some((stage, _)) => record.stages.insert(name.to_owned(), stage.clone()),
+                Some(stage) => record.stages.insert(name.to_owned(), stage.clone()),
                 None => record.stages.remove(name),
             };
             Ok::<_, Refusal>(record)
         };
-        let loading = tenant.loading.lock().await;
         let changed = async {
-            if let Some((_, component)) = &stage {
+            if let Some((_, component)) = &upload {
                 let _writing = tenant.writing.lock().await;
                 tenant.handle()?;
                 self.write_build(id, component).await?;
             }
             let loaded = tenant.load_stages(self, &edited()?).await;
+            let _writing = tenant.writing.lock().await;
+            let record = edited()?;
             if let Some((_, why)) = loaded.faults.iter().find(|(what, _)| *what == crate::serve::stages::title(name, id)) {
                 return Err(Refusal::of_build(why));
             }
-            let _writing = tenant.writing.lock().await;
-            self.commit(&tenant, edited()?).await.map(drop)
+            self.commit(&tenant, record).await.map(drop)
         };
         let changed = changed.await;
         {
@@ -239,7 +276,7 @@ impl Admin {
         drop(loading);
         // This takes a refused stage back, and loads the plugins that have waited for a good one.
         tenant.refresh(Arc::clone(self)).await;
-        changed
+        changed.map(|()| stage.map(|stage| show_stage(name, &stage, None)))
     }
 
     /// Writes a record, and serves by it. The caller holds `writing`.

@@ -2,10 +2,11 @@
 //!
 //! Its tenants are apart from the guests of the configuration, and a change of one touches no other.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bellwether::config::{AdminConfig, BearerTokens};
+use bellwether::runtime::Usage;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -52,6 +53,8 @@ pub(super) struct Admin {
     /// The tenant that each token opens.
     tokens: Mutex<HashMap<[u8; 32], String>>,
     uploads: Arc<Semaphore>,
+    /// The final usage of the last tenants that were removed, so that a repeated removal has the same answer.
+    removed: Mutex<VecDeque<(String, Usage)>>,
 }
 
 /// What a reload replaces.
@@ -109,8 +112,9 @@ impl Admin {
         let (listen, folder) =
             (Address::parse(&settings.config.listen).map_err(Failure::usage)?, Folder::open(&settings.config.directory)?);
         let (records, context) = (folder.read()?, RwLock::new(Arc::new(Context { settings, shared })));
-        let (tenants, tokens) = Default::default();
-        let admin = Arc::new(Self { listen, folder, context, tenants, tokens, uploads: Arc::new(Semaphore::new(UPLOADS)) });
+        let (tenants, tokens, removed) = Default::default();
+        let admin =
+            Arc::new(Self { listen, folder, context, tenants, tokens, uploads: Arc::new(Semaphore::new(UPLOADS)), removed });
         let mut loads = JoinSet::new();
         for record in records {
             admin.tokens.lock().extend(record.tokens.iter().map(|token| (*token.0.as_bytes(), record.id.clone())));

@@ -36,7 +36,7 @@ pub(super) struct Record {
 #[serde(deny_unknown_fields)]
 pub(super) struct StageRecord {
     pub(super) digest: Digest,
-    pub(super) format: Option<String>,
+    pub(super) format: String,
     pub(super) by_default: bool,
 }
 

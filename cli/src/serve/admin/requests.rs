@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::error::Error;
+use bellwether::error::{Error, Limit};
 use bellwether::oci::Reference;
 use bellwether::printable::{MAX_TEXT, short_line};
 use bellwether::runtime::{ComponentSource, FetchedComponent, Wasm};
@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::record::{Digest, StageRecord};
+use super::changes::StageChoices;
 use super::{Admin, DOCUMENT, MAX_NAME, is_name};
 use crate::failure::{Failure, status};
 use crate::output;
@@ -52,7 +52,7 @@ enum Operation {
     RemoveTenant { deletes_data: bool },
     PutPlugin(String, Upload),
     RemovePlugin(String),
-    PutStage(String, Upload, Option<String>, bool),
+    PutStage(String, Upload, StageChoices),
     RemoveStage(String),
     Invalidate(InvalidateBody),
     DeleteKey(DeleteKeyBody),
@@ -214,9 +214,13 @@ impl Admin {
             ("GET", _) if id.is_empty() => Operation::List,
             ("GET", _) => Operation::Show,
             ("PUT", None) => Operation::PutTenant(json_body(&head, body).await?),
-            ("DELETE", None) => Operation::RemoveTenant { deletes_data: query.truth("delete_data")? },
+            ("DELETE", None) => Operation::RemoveTenant { deletes_data: query.truth("delete_data")? == Some(true) },
             ("PUT", Some(kind)) => {
-                let options = if kind == "stages" { Some((query.text("format")?, query.truth("by_default")?)) } else { None };
+                let options = if kind == "stages" {
+                    Some(StageChoices { format: query.text("format")?, by_default: query.truth("by_default")? })
+                } else {
+                    None
+                };
                 query.check_rest()?;
                 self.find(&id)?;
                 *permit = Arc::clone(&self.uploads).acquire_owned().await.ok();
@@ -226,7 +230,7 @@ impl Admin {
                     Upload::Build(whole_body(&head, body, self.context().shared.runtime.max_component_size()).await?)
                 };
                 match options {
-                    Some((format, by_default)) => Operation::PutStage(name, upload, format, by_default),
+                    Some(options) => Operation::PutStage(name, upload, options),
                     None => Operation::PutPlugin(name, upload),
                 }
             }
@@ -255,14 +259,11 @@ impl Admin {
             }
             Operation::RemoveTenant { deletes_data } => self.remove_tenant(id, deletes_data).await?,
             Operation::PutPlugin(name, upload) => self.put_plugin(id, &name, self.fetch(id, &name, upload).await?).await?,
-            Operation::PutStage(name, upload, format, by_default) => {
-                let component = self.fetch(id, &name, upload).await?;
-                let stage = StageRecord { digest: Digest(component.digest()), format, by_default };
-                self.set_stage(id, &name, Some((stage.clone(), component))).await?;
-                json!({ "name": name, "digest": stage.digest, "format": stage.format, "by_default": by_default, "error": null })
+            Operation::PutStage(name, upload, options) => {
+                return self.set_stage(id, &name, Some((options, self.fetch(id, &name, upload).await?))).await;
             }
             Operation::RemovePlugin(name) => return self.remove_plugin(id, &name).await.map(|()| None),
-            Operation::RemoveStage(name) => return self.set_stage(id, &name, None).await.map(|()| None),
+            Operation::RemoveStage(name) => return self.set_stage(id, &name, None).await,
             Operation::Invalidate(InvalidateBody { cache, tag }) => {
                 let cache = self.caches(id, false)?.cache(&cache).open().map_err(of_store)?;
                 json!({ "found": cache.invalidate_tag(&tag).await.map_err(of_store)? })
@@ -311,7 +312,7 @@ impl Admin {
 }
 
 fn of_store(why: Error) -> Refusal {
-    Failure::from(why).into()
+    if matches!(why, Error::Limit(Limit::Size { .. })) { Refusal::bad(why.to_string()) } else { Failure::from(why).into() }
 }
 
 /// The parameters that have not been read yet.
@@ -332,9 +333,8 @@ impl Query {
         }
     }
 
-    fn truth(&mut self, name: &str) -> Result<bool, Refusal> {
-        self.text(name)?
-            .map_or(Ok(false), |text| text.parse().map_err(|_| Refusal::bad(format!("`{name}` is `true` or `false`"))))
+    fn truth(&mut self, name: &str) -> Result<Option<bool>, Refusal> {
+        self.text(name)?.map(|text| text.parse().map_err(|_| Refusal::bad(format!("`{name}` is `true` or `false`")))).transpose()
     }
 
     /// A misspelt `delete_data` must not look as if it had worked.

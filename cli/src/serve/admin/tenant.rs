@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::record::{Digest, Record};
+use super::record::{Digest, Record, StageRecord};
 use super::{Admin, tokens_of};
 use crate::failure::{Failure, status};
 use crate::output;
@@ -33,8 +33,10 @@ pub(super) struct HostedTenant {
 
 #[derive(Default)]
 struct State {
-    /// `None` before it is added, and once its removal has begun.
+    /// `None` before it is added, and after its removal.
     record: Option<Record>,
+    /// Whether its removal has begun.
+    is_leaving: bool,
     handle: Option<Tenant>,
     /// Why it cannot be served.
     fault: Option<Failure>,
@@ -72,12 +74,19 @@ impl HostedTenant {
         Arc::new(Self { id: id.to_owned(), loading, writing, state })
     }
 
+    /// `None` unless it can be changed.
     pub(super) fn record(&self) -> Option<Record> {
-        self.state.lock().record.clone()
+        let state = self.state.lock();
+        state.record.clone().filter(|_| !state.is_leaving)
     }
 
     pub(super) fn plan(&self) -> Option<String> {
-        self.state.lock().record.as_ref().map(|record| record.plan.clone())
+        self.record().map(|record| record.plan)
+    }
+
+    /// Whether it has a record, also during its removal.
+    pub(super) fn exists(&self) -> bool {
+        self.state.lock().record.is_some()
     }
 
     /// The tenant in the runtime.
@@ -117,9 +126,16 @@ impl HostedTenant {
     }
 
     /// Ends its routes. Returns its plugins, and the tenant in the runtime.
-    pub(super) fn take(&self) -> (Vec<Plugin>, Option<Tenant>) {
-        let State { plugins, handle, .. } = std::mem::take(&mut *self.state.lock());
-        (plugins.into_values().collect(), handle)
+    pub(super) fn leave(&self) -> (Vec<Plugin>, Option<Tenant>) {
+        let mut state = self.state.lock();
+        let why = "its removal has begun: if that has failed, repeat it";
+        (state.is_leaving, state.fault) = (true, Some(Failure::new(status::NOT_FOUND, why)));
+        (std::mem::take(&mut state.plugins).into_values().collect(), state.handle.clone())
+    }
+
+    /// Ends its removal.
+    pub(super) fn forget(&self) -> Option<Record> {
+        std::mem::take(&mut *self.state.lock()).record
     }
 
     pub(super) fn follow_plan(&self, admin: &Admin) {
@@ -128,7 +144,8 @@ impl HostedTenant {
 
     /// Applies the rights, limits and quotas of its plan, and its tokens.
     fn apply_plan(&self, admin: &Admin, state: &mut State) {
-        let (context, State { record: Some(record), handle, fault, plugins, .. }) = (admin.context(), state) else { return };
+        let State { record: Some(record), is_leaving: false, handle, fault, plugins, .. } = state else { return };
+        let context = admin.context();
         let plan = context.settings.plans.get(&record.plan);
         let applied = match (plan, &*handle) {
             (None, _) => Err(Failure::new(status::CONFIG, format!("the configuration lacks its plan {:?}", record.plan))),
@@ -166,7 +183,7 @@ impl HostedTenant {
             output::warn(&format!("cannot load {what}: {why}"));
         }
         for (name, digest) in &record.plugins {
-            let attempt = self.load(&admin, name, *digest, None).await;
+            let attempt = self.load(&admin, &record.plan, name, *digest, None).await;
             if let Err(why) = &attempt.result {
                 output::warn(&format!("cannot load the plugin {}/{name}: {why}", self.id));
             }
@@ -179,8 +196,7 @@ impl HostedTenant {
         let former = self.state.lock().stages.clone().unwrap_or_else(stages::none);
         let Ok(handle) = self.handle() else { return Arc::default() };
         let planned = record.stages.iter().map(|(name, stage)| {
-            let mut options = StageOptions::default().by_default(stage.by_default);
-            options.format.clone_from(&stage.format);
+            let options = StageOptions::default().by_default(stage.by_default).format(&stage.format);
             ConfiguredStage::uploaded(name.clone(), admin.folder.build(&self.id, stage.digest), stage.digest.0, options)
         });
         let load = stages::of_tenant(former, handle, planned.collect(), bellwether::oci::Registries::default());
@@ -189,10 +205,10 @@ impl HostedTenant {
     }
 
     /// Loads a build beside the one that is served. It is `read` already, or else in the folder. The caller holds `loading`.
-    pub(super) async fn load(&self, admin: &Admin, name: &str, digest: Digest, read: Option<Read>) -> Attempt {
-        let (context, plan) = (admin.context(), self.plan().unwrap_or_default());
+    pub(super) async fn load(&self, admin: &Admin, plan: &str, name: &str, digest: Digest, read: Option<Read>) -> Attempt {
+        let context = admin.context();
         let load = self.handle().and_then(|tenant| {
-            let plan = context.settings.plans.get(&plan).ok_or_else(|| Failure::new(status::CONFIG, "its plan was removed"))?;
+            let plan = context.settings.plans.get(plan).ok_or_else(|| Failure::new(status::CONFIG, "its plan was removed"))?;
             let state = self.state.lock();
             let plugin = state.plugins.get(name);
             Ok(Load {
@@ -208,6 +224,20 @@ impl HostedTenant {
             Ok(load) => load.run(read).await,
             Err(why) => Attempt::failed(crate::serve::load::Origin::default(), why),
         }
+    }
+
+    /// Why a plugin that serves would not load under another plan. The caller holds `loading`.
+    pub(super) async fn misfit(&self, admin: &Admin, plan: &str) -> Option<String> {
+        for (name, digest) in self.record().filter(|record| record.plan != plan)?.plugins {
+            if self.app(&name).is_some_and(|app| app.slot.build().is_some())
+                && let Err(why) = self.load(admin, plan, &name, digest, None).await.result
+            {
+                return Some(format!(
+                    "the plugin {name} does not load with the plan {plan:?}, so replace or remove it first: {why}"
+                ));
+            }
+        }
+        None
     }
 
     /// Takes the end of a load for a build that its record has.
@@ -232,7 +262,7 @@ impl HostedTenant {
         let faults = state.stages.as_ref().and_then(|load| load.peek()).map_or_default(|loaded| loaded.faults.clone());
         let stages = record.stages.iter().map(|(name, stage)| {
             let fault = faults.iter().find(|(what, _)| *what == stages::title(name, &self.id)).map(|(_, why)| why.to_string());
-            json!({ "name": name, "digest": stage.digest, "format": stage.format, "by_default": stage.by_default, "error": fault })
+            show_stage(name, stage, fault.as_deref())
         });
         Some(json!({
             "id": self.id,
@@ -257,6 +287,10 @@ impl State {
         };
         Some(json!({ "name": name, "digest": digest, "state": state, "error": fault.map(ToString::to_string) }))
     }
+}
+
+pub(super) fn show_stage(name: &str, stage: &StageRecord, fault: Option<&str>) -> Value {
+    json!({ "name": name, "digest": stage.digest, "format": stage.format, "by_default": stage.by_default, "error": fault })
 }
 
 pub(super) fn show_usage(usage: &Usage) -> Value {

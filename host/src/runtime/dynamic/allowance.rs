@@ -71,6 +71,9 @@ impl std::fmt::Display for ValueLimit {
     }
 }
 
+/// From this size, JSON takes milliseconds.
+const LARGE: u64 = 1 << 20;
+
 /// Memory that counts for a tenant until this is dropped.
 pub(crate) struct Allowance {
     account: Arc<Account>,
@@ -110,6 +113,14 @@ impl Allowance {
             self.next_look = if deadline.is_some_and(|deadline| deadline <= Instant::now()) { 0 } else { self.used + LOOK };
         }
         self.next_look == 0
+    }
+
+    /// Ends a poll that has read or written much JSON. Only a run that pauses is seen to compute, and then its guest's next calls keep
+    /// away from the threads that serve everybody.
+    pub(super) async fn pause_if_large(&self) {
+        if self.used >= LARGE {
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Whether [`Allowance::take`] has said no.

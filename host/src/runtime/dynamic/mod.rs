@@ -245,6 +245,7 @@ impl Plugin<AnyWorld> {
             unless_of_guest(
                 async {
                     let mut json = json?;
+                    json.allowance.pause_if_large().await;
                     json.allowance.check().await.map(|()| json)
                 }
                 .await,
@@ -259,6 +260,7 @@ impl Target {
         let Self { function, signature } = self;
         let Signature { names, parameters: types, .. } = &**function.in_world.as_ref().unwrap_or(signature);
         let arguments = reader::read(&text, Parameters { names, types }, &mut |bytes| allowance.take(bytes));
+        allowance.pause_if_large().await;
         allowance.check().await?;
         allowance.give_back(text.len());
         let mut arguments = arguments.map_err(|Misfit { path, why }| DynamicCallError::Argument { path, why })?;

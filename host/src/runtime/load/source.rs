@@ -206,6 +206,13 @@ impl FetchedComponent {
         &self.bytes
     }
 
+    /// The same with another name for errors and logs. This is public for the command line only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn renamed(self, name: &str) -> Self {
+        Self { name: name.to_owned(), ..self }
+    }
+
     /// Its digest.
     #[must_use]
     pub fn digest(&self) -> ComponentDigest {

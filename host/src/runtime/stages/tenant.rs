@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use super::{LoadedStage, Stage, StageOptions, load_settings, position, register};
 use crate::account::{Account, Holding};
 use crate::cache::Caches;
+use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
 use crate::names::check_name;
 use crate::runtime::instance::pool::Changes;
@@ -67,10 +68,26 @@ impl Tenant {
     }
 
     /// Adds a stage, or replaces the one with this name. Returns false if that has this build and these options already.
-    pub(crate) async fn set_stage(&self, name: &str, source: ComponentSource, options: StageOptions) -> Result<bool, Error> {
+    ///
+    /// `defaults` names the stages that are to be defaults. Two of one kind are refused, because the order of their loads would decide.
+    pub(crate) async fn set_stage(
+        &self,
+        name: &str,
+        source: ComponentSource,
+        options: StageOptions,
+        defaults: &[&str],
+    ) -> Result<bool, Error> {
         let (of_stage, given) = (name.to_owned(), options.settings.clone());
         let options = options.settings(self.state.loading.work(move || load_settings(of_stage, &given)).await?.into());
         let fetched = self.fetch(source).await?;
+        let kinds = if options.by_default { ComponentInfo::read(fetched.clone())?.stages() } else { Vec::new() };
+        for other in lock(&self.state.stages.own).stages.iter().map(|stage| &stage.component) {
+            let kind = other.kinds().find(|kind| kinds.contains(kind));
+            if let Some(kind) = kind.filter(|_| other.name() != name && defaults.contains(&other.name())) {
+                let why = format!("would have {:?} and {name:?} as the default {kind}: give only one `by_default`", other.name());
+                return Err(invalid_stages(self.id(), why));
+            }
+        }
         let is_same = |stage: &LoadedStage| stage.component.digest() == Some(fetched.digest) && stage.options == options;
         let present = lock(&self.state.stages.own).stages.iter().find(|stage| stage.component.name() == name).map(is_same);
         match present {
@@ -132,7 +149,9 @@ struct Own {
 impl Own {
     fn new(platform: Caches, stages: Vec<LoadedStage>) -> Result<Self, Error> {
         let (all, defaults) = register(platform.stages().clone(), &stages)?;
-        Ok(Self { caches: (!stages.is_empty()).then(|| platform.with_own_stages(all, &defaults)), platform, stages })
+        let own = stages.iter().flat_map(|stage| stage.component.kinds().map(|kind| (kind, stage.component.name().to_owned())));
+        let caches = (!stages.is_empty()).then(|| platform.with_stages_of_tenant(all, &own.collect::<Vec<_>>(), &defaults));
+        Ok(Self { platform, stages, caches })
     }
 }
 

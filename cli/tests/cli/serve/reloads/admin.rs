@@ -149,7 +149,10 @@ fn admin_adds_tenants_that_stand_alone_and_removes_them_with_their_data() {
     for _ in 0..2 {
         assert_eq!([platform.ask("DELETE /tenants/north/plugins/second").status, count("north/second").status], [204, 404]);
     }
-    assert_eq!(platform.ask("DELETE /tenants/north").json["usage"]["calls"], 3);
+    for _ in 0..2 {
+        assert_eq!(platform.ask("DELETE /tenants/north").json["usage"]["calls"], 3);
+    }
+    assert!(!scrape(platform.server.metrics).contains("guest=\"north/"));
     assert_eq!([platform.ask("GET /tenants/north").status, count("north/main").status], [404, 404]);
     let delete = || platform.ask("DELETE /tenants/north?delete_data=true").json["deleted_entries"].clone();
     assert_eq!([delete(), delete()], [1, 0]);
@@ -195,6 +198,58 @@ fn admin_ends_what_a_plugin_has_cached_and_answers_a_removal_after_the_last_call
         removal.set_read_timeout(None).unwrap();
         assert_eq!((answer(removal).json["deleted_entries"].clone(), slow.join().unwrap().json), (json!(2), json!(3)));
     });
+}
+
+#[test]
+fn admin_keeps_a_tenant_until_its_data_is_deleted() {
+    let redis = redis();
+    let mut platform = Platform::start(&redis.url(), "");
+    platform.add("north", "basic");
+    platform.upload("north/plugins/main", &wasm("test-json"));
+    for (count, is_killed) in [(1, true), (2, false)] {
+        assert_eq!(platform.call("north/main/count", "{}").json, count);
+        redis.command::<()>(&["ACL", "SETUSER", "default", "-scan"]).unwrap();
+        assert!(platform.ask("DELETE /tenants/north?delete_data=true").status >= 500);
+        redis.command::<()>(&["ACL", "SETUSER", "default", "+scan"]).unwrap();
+        assert!(platform.ask("GET /tenants/north").json["error"].as_str().unwrap().contains("repeat it"));
+        assert_eq!(
+            [
+                platform.call("north/main/count", "{}").status,
+                platform.ask_with("PUT /tenants/north", json!({ "plan": "basic" })).status
+            ],
+            [404, 409]
+        );
+        if is_killed {
+            platform = platform.restart();
+        }
+    }
+    let removal = platform.ask("DELETE /tenants/north?delete_data=true").json;
+    assert_eq!([&removal["usage"]["calls"], &removal["deleted_entries"]], [1, 1]);
+}
+
+#[test]
+fn admin_refuses_a_plan_or_a_stage_with_which_a_tenant_would_fail() {
+    let (redis, backend) = (redis(), Backend::start(|_| ok(3)));
+    let platform =
+        Platform::start(&redis.url(), &format!("[plans.shop]\nworld = 'wit'\ncaches = ['*']\nimports.url = '{}'", backend.url));
+    platform.add("north", "shop");
+    platform.upload("north/plugins/main", &wasm("test-asking"));
+    let refused = platform.ask_with("PUT /tenants/north", json!({ "plan": "basic" }));
+    assert!(refused.status == 409 && refused.detail().contains("the plugin main does not load"), "{}", refused.json);
+    platform.upload("north/stages/own?by_default=true", &wasm("example-msgpack"));
+    assert_eq!(platform.call("north/main/cached", json!({ "article": "tea" })).json, 3);
+
+    // This process has not used the stage.
+    let platform = platform.restart();
+    assert!(
+        platform.try_upload("north/stages/a?by_default=true", &wasm("example-rmp")).detail().contains("only one `by_default`")
+    );
+    assert_eq!(platform.try_upload("north/stages/own", &wasm("example-readable")).problem(), (422, "bad-build"));
+    let again = platform.try_upload("north/stages/own", &wasm("example-msgpack")).json;
+    assert_eq!([&again["format"], &again["by_default"]], [&json!("1"), &json!(true)]);
+    assert_eq!((platform.call("north/main/cached", json!({ "article": "tea" })).json, backend.take().len()), (json!(3), 1));
+    platform.call("north/main/misbehave", json!({ "how": "panic" }));
+    platform.server.notes_until("guest=\"north/main\"");
 }
 
 #[test]
@@ -317,11 +372,19 @@ fn admin_reads_the_folder_of_version_1_and_a_damaged_tenant_stays_alone() {
     fs::write(north.join(format!("{DIGEST}.wasm")), base64::Engine::decode(&base64::prelude::BASE64_STANDARD, BUILD).unwrap())
         .unwrap();
 
+    let south = north.with_file_name("south-2daa8d4a05dfc643.tenant");
+    let stages = format!(r#"{{"own": {{"digest": "sha256:{DIGEST}", "format": "2", "by_default": true}}}}"#);
+    fs::create_dir(&south).unwrap();
+    let record = format!(r#"{{"version": 1, "id": "south", "plan": "bare", "tokens": [], "plugins": {{}}, "stages": {stages}}}"#);
+    fs::write(south.join("tenant.json"), record).unwrap();
+
     let platform = platform.restart();
+    let stage = &platform.ask("GET /tenants/south").json["stages"][0];
+    assert!(stage["format"] == "2" && stage["by_default"] == true && stage["error"].is_string(), "{stage}");
     assert_eq!(platform.call("north/main/version", "{}").json, 7);
     assert!(platform.notes.contains("has the version 2") && platform.notes.contains("is damaged"), "{}", platform.notes);
     assert_eq!(platform.ask_with("PUT /tenants/later", json!({ "plan": "basic" })).problem(), (409, "conflict"));
-    assert_eq!(platform.files().len(), 8, "nothing was deleted");
+    assert_eq!(platform.files().len(), 9, "nothing was deleted");
     assert_eq!(platform.ask("GET /tenants/lost").json["plugins"][0]["state"], "failed");
     assert_eq!(platform.call("lost/main/version", "{}").status, 503);
     platform.upload("lost/plugins/main", &numbered(1));
@@ -402,6 +465,16 @@ fn admin_has_limits_on_names_tokens_plugins_and_bodies() {
     assert_eq!([16, 17].map(|count| put("a", (0..count).map(|number| token(&number.to_string())).collect())), [200, 400]);
     (0..64).chain([0]).for_each(|number| platform.upload(&format!("a/plugins/n{number}"), &numbered(1)));
     assert!(platform.try_upload("a/plugins/more", &numbered(1)).detail().contains("64 plugins"));
+    assert_eq!(platform.ask_with("POST /tenants/a/invalidate", json!({ "cache": "a", "tag": "t".repeat(200) })).status, 400);
+    // Clients that keep their connections leave room for others.
+    let keep = |_| {
+        let mut kept = TcpStream::connect(&platform.admin).unwrap();
+        write!(kept, "GET /tenants/b HTTP/1.1\r\n{OF_ADMIN}\r\n").unwrap();
+        kept.set_read_timeout(Some(bellwether_tests::wait::BEFORE_TIMEOUTS)).unwrap();
+        assert!(next_response(&mut kept).starts_with("HTTP/1.1 404"));
+        kept
+    };
+    drop((0..100).map(keep).collect::<Vec<_>>());
     let mut huge = TcpStream::connect(&platform.admin).unwrap();
     write!(huge, "PUT /tenants/a/plugins/n0 HTTP/1.1\r\n{OF_ADMIN}Connection: close\r\nContent-Length: 6000000000\r\n\r\n")
         .unwrap();

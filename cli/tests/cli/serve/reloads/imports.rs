@@ -272,6 +272,7 @@ fn world_that_gains_what_is_optional_keeps_its_builds() {
 
     let check = |more: &[&str]| server.run_beside(&[&["check", "a.wasm", "--world", "wit"], more].concat()).status;
     assert_eq!([check(&[]), check(&["--exact"])], [0, 1]);
+    assert!(server.run_beside(&["check", "a.wasm", "--world", "wit"]).stdout.contains("it lacks the export `refund`"));
     write_world(server.folder.path(), &grown.replace("sum: option<f64>", "sum: f64"));
     assert!(server.reload_without("the guest a", &config(&backend.url, "")).contains("has the field `sum` only in the world"));
     assert_eq!(check(&[]), 1);

@@ -50,6 +50,7 @@ fn guests_of_one_tenant_cannot_differ_in_what_they_share() {
         (unnamed("b", "encryption.key_file = 'keys'") + &unnamed("c", ""), "`guests.c.encryption` differs"),
         (member("b", "north", "") + &member("c", "b", ""), "`guests.c.tenant` is the name of a guest of the tenant \"north\""),
         (guest("b", "prefix = 'north:'"), "can name the same `tenant`"),
+        (own_stage("north", "app.wasm") + "[[stage]]\nname = 'own'\nfile = 'app.wasm'", "for a tenant and for the platform"),
         (own_stage("nort", "app.wasm"), "did you mean \"north\"?"),
     ] {
         let notes = server.try_reload(&(north.clone() + &guests));
@@ -89,6 +90,36 @@ fn stage_of_a_tenant_serves_only_that_tenant_and_its_commands() {
     assert!(server.run_on(&redis.url(), &["config", "check"]).failed(78).contains("the stage own of north"));
     assert!(server.reload(&(south + &guest("north", ""))).contains("the stage own of north"));
     assert_eq!(server.get("north", "/count/y"), "1");
+}
+
+#[test]
+fn change_of_a_tenants_default_serializer_loses_no_entry_also_if_it_fails() {
+    let (redis, north) = (redis(), guest("north", ""));
+    let server = Reloading::start_on(&redis.url(), &north, &[]);
+    server.write("own.wasm", fs::read(component("example-msgpack")).unwrap());
+    server.write("next.wasm", "no component");
+    let (own, next) = (own_stage("north", "own.wasm"), own_stage("north", "next.wasm").replace("'own'", "'next'"));
+    let (former, count) = (own.replace("true", "false"), || server.get("north", "/count/x"));
+    let written_by = |name: &str| {
+        server.write("bellwether.toml", format!("version = 1\n{north}{own}"));
+        server.run_on(&redis.url(), &["cache", "list"]).stdout.contains(&format!(" {name}@"))
+    };
+    assert_eq!(count(), "1");
+    server.reload(&format!("{north}{own}"));
+    assert!(count() == "2" && written_by("own"));
+
+    server.reload_without("the stage next of north", &format!("{north}{next}"));
+    assert!(count() == "3" && written_by("own"));
+    server.reload_without("the stage next of north, the stage own of north", &format!("{north}{former}{next}"));
+    assert!(count() == "4" && written_by("own"));
+    server.write("next.wasm", fs::read(component("example-rmp")).unwrap());
+    assert!(server.try_reload(&format!("{north}{next}{own}")).contains("give only one `by_default`"));
+    assert!(count() == "5" && written_by("own"));
+
+    server.reload(&format!("{north}{former}{next}"));
+    assert!(count() == "6" && !written_by("own"));
+    server.reload(&format!("{north}{next}"));
+    assert_eq!(count(), "7");
 }
 
 #[test]
