@@ -88,7 +88,9 @@ fn refusal_for_overload_names_the_timeout_of_serve() {
     // The host refuses only calls whose cost it knows. On a slow machine, no call of a burst would end and show that.
     until("a call that ends", || serving.get("/steps/2000000", "").starts_with("HTTP/1.1 200"));
     until("a refusal", || {
-        let requests: Vec<_> = (0..100).map(|_| serving.send("GET", "/steps/2000000", "")).collect();
+        // It refuses only once a queue has stood for a while, so calls that all come at once would get 504.
+        let pause = |_: &TcpStream| std::thread::sleep(Duration::from_millis(30));
+        let requests: Vec<_> = (0..100).map(|_| serving.send("GET", "/steps/2000000", "")).inspect(pause).collect();
         requests.into_iter().any(|request| std::io::read_to_string(request).unwrap().starts_with("HTTP/1.1 503"))
     });
     let line = logged(serving, 503);

@@ -146,10 +146,8 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
         }
         ("cli/stdin", "read-via-stream") => inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok(((HANDLE, HANDLE),))),
         ("cli/stdout" | "cli/stderr", "write-via-stream") => inert.func_wrap(name, |_: Cx<'_>, (_,): (u32,)| Ok((HANDLE,))),
-        ("cli/exit", "exit") => inert.func_wrap(name, |_: Cx<'_>, (status,): (Result<(), ()>,)| -> wasmtime::Result<()> {
-            let status = if status.is_ok() { "success" } else { "failure" };
-            Err(wasmtime::Error::msg(format!("it called exit with {status}, which ends a program, not a stage")))
-        }),
+        ("cli/exit", "exit") => inert.func_wrap(name, |_: Cx<'_>, (status,): (Result<(), ()>,)| exit(status.is_ok())),
+        ("cli/exit", "exit-with-code") => inert.func_wrap(name, |_: Cx<'_>, (code,): (u8,)| exit(code == 0)),
         ("clocks/monotonic-clock", "now") => inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((0_u64,))),
         ("clocks/monotonic-clock" | "clocks/system-clock", "resolution" | "get-resolution") => {
             inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((1_u64,)))
@@ -195,6 +193,11 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
             inert.func_new(name, move |_, ty, _, results| nothing(&ty, results).ok_or_else(|| wasmtime::Error::msg(text.clone())))
         }
     }
+}
+
+fn exit(is_success: bool) -> wasmtime::Result<()> {
+    let status = if is_success { "success" } else { "failure" };
+    wasmtime::bail!("it called exit with {status}, which ends a program, not a stage")
 }
 
 /// The answer that stands for "nothing there", if the function's type has one: none, an empty list, or access denied.
