@@ -453,7 +453,8 @@ def add_tenant(port: int, name: str, build: bytes) -> float:
 
 
 def measure_tenants(args: argparse.Namespace, store: str) -> None:
-    build, additions, starts, rounds = args.tickets.read_bytes(), [], {}, min(args.rounds, MEMORY_ROUNDS)
+    build, starts, rounds = args.tickets.read_bytes(), {}, min(args.rounds, MEMORY_ROUNDS)
+    additions: list[float] = []
     with tempfile.TemporaryDirectory() as folder:
         config = Path(folder, "bellwether.toml")
         config.write_text(f"version = 1\nadmin = {{ listen = '{HOST}:0', token = '{ADMIN_TOKEN}', directory = '.' }}\nplans.basic.caches = ['*']")

@@ -63,14 +63,15 @@ impl Admin {
         {
             return Err(conflict(why));
         }
-        let shown = self
+        let (shown, moved) = self
             .with_entry(id, async |tenant| {
                 let (context, former) = (self.context(), tenant.record());
                 let Some(planned) = context.settings.plans.get(&plan) else {
                     let known = context.settings.plans.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
                     return Err(conflict(format!("the configuration has no plan {plan:?}: name one of [{known}]")));
                 };
-                planned.hold.clone().filter(|_| present.is_some()).map_or(Ok(()), Err)?;
+                let moved = former.as_ref().is_some_and(|former| former.plan != plan).then(|| Arc::clone(tenant));
+                planned.hold.clone().filter(|_| moved.is_some()).map_or(Ok(()), Err)?;
                 let mut record = former.clone().unwrap_or_else(|| Record::new(id));
                 (record.plan, record.tokens) = (plan, digests.unwrap_or(record.tokens));
                 if former.is_none() {
@@ -86,11 +87,11 @@ impl Admin {
                     tenant.forget();
                     handle.remove().await;
                 }
-                changed.map(|()| tenant.show().unwrap_or_default())
+                changed.map(|()| (tenant.show().unwrap_or_default(), moved))
             })
             .await?;
         drop(loading);
-        let Some(tenant) = present else { return Ok(shown) };
+        let Some(tenant) = moved else { return Ok(shown) };
         Arc::clone(&tenant).refresh(Arc::clone(self)).await;
         Ok(tenant.show().unwrap_or(shown))
     }
