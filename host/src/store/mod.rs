@@ -59,7 +59,6 @@ pub use locks::{
 pub(crate) use locks::{check_adoptable, is_forgotten_release};
 pub use notifications::{InvalidationListener, Notification, Tracking, Watch};
 pub use open::{StoreBuilder, StoreOptions};
-pub(crate) use replicas::MAX_STATEMENT_AGE;
 pub use replicas::{Confirmation, Demand, Quorum, ReplicaAcks, ReplicaPoll, Replicas, Route};
 pub use token::Token;
 

@@ -5,15 +5,11 @@
 
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
-use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::{Reply, Token};
 use crate::names::LockKeys;
-
-/// How old the primary's list of its followers can be when the confirmation of a new token begins.
-pub(crate) const MAX_STATEMENT_AGE: Duration = Duration::from_millis(20);
 
 /// How many replicas have to hold a lock, besides the primary.
 ///

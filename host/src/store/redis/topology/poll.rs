@@ -19,13 +19,13 @@ use super::readings::Readings;
 use super::replica_set::ReplicaSet;
 use super::roster::REST;
 use super::shortcut::Sighting;
-use super::survey::{Role, Rounds, State, Statement, Surveyor};
+use super::survey::{MAX_STATEMENT_AGE, Role, Rounds, State, Statement, Surveyor};
 use crate::clock::after;
 use crate::error::{Error, Unavailable};
 use crate::names::{LockKeys, LockType};
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::server::Server;
-use crate::store::{Demand, MAX_STATEMENT_AGE, Quorum, ReplicaAcks, ReplicaPoll, Reply, Route, Token};
+use crate::store::{Demand, Quorum, ReplicaAcks, ReplicaPoll, Reply, Route, Token};
 
 /// After how long without a confirmation the log names the replicas.
 const WARNING: Duration = Duration::from_secs(1);

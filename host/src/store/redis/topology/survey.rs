@@ -26,8 +26,11 @@ use crate::store::redis::connection::{OpenConnection, Path};
 use crate::store::redis::sentinel::reply::{Backing, PrimaryStatus, primary_status};
 use crate::store::redis::server::{Authority, Server};
 use crate::store::redis::{metrics, scripts};
-use crate::store::{Confirmation, Demand, MAX_STATEMENT_AGE, Quorum};
+use crate::store::{Confirmation, Demand, Quorum};
 use crate::util::lock;
+
+/// How old the primary's list of its followers can be when the confirmation of a new token begins.
+pub(super) const MAX_STATEMENT_AGE: Duration = Duration::from_millis(20);
 
 /// How long one `WAIT` blocks, in ms. The primary is asked again after it, so a replica that has died is missed soon.
 const WAIT_MILLIS: u32 = 50;
