@@ -4,6 +4,9 @@ use std::collections::HashSet;
 
 use wit_bindgen_core::wit_parser::{self, IndexMap, Resolve, Type, TypeDefKind, WorldId, WorldItem, WorldKey};
 
+pub(crate) use self::binary::decode;
+
+mod binary;
 mod limits;
 mod text;
 

@@ -8,14 +8,14 @@ use bellwether::printable::{MAX_TEXT, short_line};
 use bellwether::runtime::{ComponentDigest, ReadingTrial};
 use clap::Args;
 use serde_json::json;
-use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
+use wit_bindgen_core::wit_parser::decoding::DecodedWasm;
 use wit_bindgen_core::wit_parser::{PackageName, Resolve, SourceMap, UnresolvedPackageGroup};
 use wit_component::WitPrinter;
 
 use super::contract;
 use crate::failure::{Failure, status};
 use crate::wit;
-use crate::world::World;
+use crate::world::{World, decode};
 
 /// The options that name a world.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Args)]
@@ -203,7 +203,7 @@ fn read_binary(path: &Path) -> Result<Option<Vec<Package>>, Failure> {
 
 /// An error continues a sentence about the file.
 pub(super) fn printed(bytes: &[u8]) -> Result<Vec<Package>, String> {
-    let damaged = |why: anyhow::Error| format!("is no binary package of WIT ({why:#})");
+    let damaged = |why: String| format!("is no binary package of WIT ({why})");
     let DecodedWasm::WitPackage(resolve, main) = decode(bytes).map_err(damaged)? else {
         return Err("is a built component".to_owned());
     };
@@ -211,7 +211,7 @@ pub(super) fn printed(bytes: &[u8]) -> Result<Vec<Package>, String> {
     let others = resolve.packages.iter().filter(|(id, package)| *id != main && package.name.namespace != "bellwether");
     let print = |id| {
         let mut printer = WitPrinter::default();
-        printer.print(&resolve, id, &[]).map_err(damaged)?;
+        printer.print(&resolve, id, &[]).map_err(|why| damaged(format!("{why:#}")))?;
         Ok(vec![(format!("{}.wit", resolve.packages[id].name.name).into(), printer.output.to_string())])
     };
     [main].into_iter().chain(others.map(|(id, _)| id)).map(print).collect()

@@ -4,10 +4,10 @@
 //! another process.
 
 use bellwether::runtime::{FetchedComponent, ReadingTrial};
-use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
+use wit_bindgen_core::wit_parser::decoding::DecodedWasm;
 
 pub(crate) use self::files::{WitFiles, WorldOptions};
-use crate::world::World;
+use crate::world::{World, decode};
 
 mod contract;
 mod files;
@@ -24,7 +24,7 @@ pub(crate) fn of_component(component: &FetchedComponent, trial: &ReadingTrial) -
         Ok(DecodedWasm::Component(resolve, id)) => World::new(resolve, id),
         Ok(DecodedWasm::WitPackage(..)) => Err("is a package of WIT without code: give a built component".to_owned()),
         Err(why) => {
-            let why = bellwether::printable::short_line(&format!("{why:#}"), bellwether::printable::MAX_TEXT);
+            let why = bellwether::printable::short_line(&why, bellwether::printable::MAX_TEXT);
             Err(format!("has imports or exports that WIT cannot describe: {why}"))
         }
     }

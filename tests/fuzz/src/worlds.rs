@@ -3,11 +3,11 @@
 use std::panic::catch_unwind;
 
 use serde_json::Value;
-use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
+use wit_bindgen_core::wit_parser::decoding::DecodedWasm;
 use wit_bindgen_core::wit_parser::{Resolve, WorldId};
 
 use crate::openapi::{Document, Side, callable};
-use crate::world::{Function, World};
+use crate::world::{Function, World, decode};
 
 /// A world within the limits has examples and a document, whose references all exist. Returns whether there is such a world.
 pub(crate) fn read(bytes: &[u8], is_within_limits: fn(&[u8]) -> bool) -> bool {
