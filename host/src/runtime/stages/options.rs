@@ -23,6 +23,7 @@ pub struct StageOptions {
     /// A tenant's own stage never serves another tenant.
     pub shared: bool,
     /// Whether caches that choose no stage use this one, for each kind that it exports. Of several, the one added last counts.
+    /// A tenant's caches still read the entries of its other stages, and of the platform's default.
     pub by_default: bool,
     /// What it needs besides values, such as a dictionary or a schema.
     pub settings: StageSettings,
