@@ -14,7 +14,8 @@ fn fuzz_target_of_worlds_accepts_its_corpus() {
     let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fuzz/corpus/worlds")).unwrap();
     for file in files.map(|file| file.unwrap().path()) {
         let bytes = fs::read(&file).unwrap();
-        assert!(read(&bytes), "{} has no world", file.display());
+        let is_damaged = file.file_name().unwrap().to_string_lossy().starts_with("damaged");
+        assert_eq!(read(&bytes), !is_damaged, "whether {} has a world", file.display());
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << (at % 8);

@@ -262,7 +262,7 @@ fn admin_refuses_damaged_builds_while_the_former_one_serves() {
         (Vec::new(), "north/main"),
         (b"no component".to_vec(), "north/main"),
         (whole[..whole.len() / 2].to_vec(), "north/main"),
-        (include_bytes!("../../../../../tests/fuzz/corpus/worlds/function-beyond-its-module").to_vec(), "is damaged"),
+        (include_bytes!("../../../../../tests/fuzz/corpus/worlds/damaged-function-length").to_vec(), "is damaged"),
         (wat::parse_str("(module)").unwrap(), "is a core WebAssembly module"),
         (wat::parse_str("(component)").unwrap(), "exports no function"),
         (wasm("test-http-0-2"), "is no plugin"),
