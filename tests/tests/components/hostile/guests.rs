@@ -193,7 +193,7 @@ mod floods {
         ("commits under a dropped guard", "commit-without-guard", End::Itself(0, "stored: Ok(false)")),
         ("1,000 commits of one revision", "commit-often 1000", End::Itself(0, "999 refused, Ok(Some([1]))")),
         ("1,000 locks, then return", "hold 1000 return", End::Itself(0, "1000 held")),
-        ("1,000 locks, then exit", "hold 1000 exit", End::Itself(1, "1000 held")),
+        ("1,000 locks, then exit", "hold 1000 exit", End::Itself(7, "1000 held")),
         ("1,000 locks, then a trap", "hold 1000 trap", End::Trap("unreachable")),
     ];
 
