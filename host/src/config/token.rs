@@ -25,14 +25,7 @@ impl BearerTokens {
 
     /// An error continues a sentence about the setting, and has no part of the secret.
     pub(super) fn of(secret: &GuestValue, resolve: &dyn Fn(&Path) -> std::path::PathBuf) -> Result<Self, String> {
-        Ok(Self::of_texts(&lines(secret, resolve)?))
-    }
-
-    /// These tokens.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_texts(tokens: &[String]) -> Self {
-        Self(tokens.iter().map(|token| Sha256::digest(token).into()).collect())
+        Ok(Self(lines(secret, resolve)?.iter().map(|token| Sha256::digest(token).into()).collect()))
     }
 
     /// Whether this is one of them.

@@ -107,7 +107,7 @@ impl Folder {
         Ok(records)
     }
 
-    /// Refuses to begin a tenant anew whose record is there, and could not be read.
+    /// Fails if the tenant has a record that cannot be read. A new tenant with that id would overwrite the record.
     pub(super) fn check_absent(&self, id: &str) -> Result<(), Failure> {
         self.read_one(&self.of(id).join(RECORD)).map(drop)
     }

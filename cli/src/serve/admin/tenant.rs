@@ -81,7 +81,8 @@ impl HostedTenant {
     }
 
     pub(super) fn plan(&self) -> Option<String> {
-        self.record().map(|record| record.plan)
+        let state = self.state.lock();
+        state.record.as_ref().filter(|_| !state.is_leaving).map(|record| record.plan.clone())
     }
 
     /// Whether it has a record, also during its removal.
