@@ -8,11 +8,11 @@ use std::sync::Arc;
 use bellwether::config::{AdminConfig, BearerTokens};
 use bellwether::runtime::Usage;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use self::record::Folder;
 use self::tenant::HostedTenant;
+use self::uploads::Uploads;
 use super::access::Access;
 use super::apps::PATIENCE;
 use super::listener::{Address, Listener};
@@ -27,14 +27,12 @@ mod changes;
 mod record;
 mod requests;
 mod tenant;
+mod uploads;
 
 pub(crate) const DOCUMENT: &str = include_str!("openapi.json");
 
 /// The longest id of a tenant, and the longest name of a plugin or a stage.
 const MAX_NAME: usize = 128;
-
-/// How many uploads are in memory at once. Further ones wait.
-const UPLOADS: usize = 16;
 
 /// What the configuration says about the API.
 pub(super) struct AdminSettings {
@@ -52,7 +50,7 @@ pub(super) struct Admin {
     tenants: RwLock<BTreeMap<String, Arc<HostedTenant>>>,
     /// The tenant that each token opens.
     tokens: Mutex<HashMap<[u8; 32], String>>,
-    uploads: Arc<Semaphore>,
+    uploads: Uploads,
     /// The final usage of the last tenants that were removed, so that a repeated removal has the same answer.
     removed: Mutex<VecDeque<(String, Usage)>>,
 }
@@ -112,9 +110,8 @@ impl Admin {
         let (listen, folder) =
             (Address::parse(&settings.config.listen).map_err(Failure::usage)?, Folder::open(&settings.config.directory)?);
         let (records, context) = (folder.read()?, RwLock::new(Arc::new(Context { settings, shared })));
-        let (tenants, tokens, removed) = Default::default();
-        let admin =
-            Arc::new(Self { listen, folder, context, tenants, tokens, uploads: Arc::new(Semaphore::new(UPLOADS)), removed });
+        let (tenants, tokens, uploads, removed) = Default::default();
+        let admin = Arc::new(Self { listen, folder, context, tenants, tokens, uploads, removed });
         let mut loads = JoinSet::new();
         for record in records {
             admin.tokens.lock().extend(record.tokens.iter().map(|token| (*token.0.as_bytes(), record.id.clone())));

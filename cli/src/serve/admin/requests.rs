@@ -17,9 +17,9 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::changes::StageChoices;
+use super::uploads::Turn;
 use super::{Admin, DOCUMENT, MAX_NAME, is_name};
 use crate::failure::{Failure, status};
 use crate::output;
@@ -112,6 +112,7 @@ impl Refusal {
             404 => "not-found",
             409 => "conflict",
             422 => "bad-build",
+            429 => "refused",
             500.. => "failed",
             _ => "bad-request",
         };
@@ -157,10 +158,10 @@ impl Admin {
             return response(StatusCode::OK, Some(("application/json", DOCUMENT.into())));
         }
         let answer = async {
-            let (mut permit, admin) = (None, Arc::clone(self));
-            let (id, operation) = self.read(request, &mut permit).await?;
+            let (mut turn, admin) = (None, Arc::clone(self));
+            let (id, operation) = self.read(request, &mut turn).await?;
             // On a task, so that a client that leaves cannot stop a change halfway.
-            let performing = tokio::spawn(async move { (Box::pin(admin.perform(&id, operation)).await, permit).0 });
+            let performing = tokio::spawn(async move { (Box::pin(admin.perform(&id, operation)).await, turn).0 });
             performing.await.map_err(|why| Failure::system("the request has crashed", &why))?
         };
         match answer.await {
@@ -175,12 +176,8 @@ impl Admin {
         }
     }
 
-    /// The id of the tenant, and what to do. An upload takes the `permit`.
-    async fn read<B>(
-        &self,
-        request: Request<B>,
-        permit: &mut Option<OwnedSemaphorePermit>,
-    ) -> Result<(String, Operation), Refusal>
+    /// The id of the tenant, and what to do. An upload takes the `turn`.
+    async fn read<B>(&self, request: Request<B>, turn: &mut Option<Turn>) -> Result<(String, Operation), Refusal>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>>,
     {
@@ -222,8 +219,7 @@ impl Admin {
                     None
                 };
                 query.check_rest()?;
-                self.find(&id)?;
-                *permit = Arc::clone(&self.uploads).acquire_owned().await.ok();
+                *turn = Some(self.uploads.turn(&self.find(&id)?.uploads).await?);
                 let upload = if path.get(4).is_some() {
                     Upload::Reference(json_body::<ReferenceBody, _>(&head, body).await?.reference)
                 } else {

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use super::record::{Digest, Record, StageRecord};
+use super::uploads::TenantUploads;
 use super::{Admin, tokens_of};
 use crate::failure::{Failure, status};
 use crate::output;
@@ -28,6 +29,7 @@ pub(super) struct HostedTenant {
     pub(super) loading: tokio::sync::Mutex<()>,
     /// Its record is written by one change at a time. This comes after `loading`, and no load holds it, so tokens wait for no build.
     pub(super) writing: tokio::sync::Mutex<()>,
+    pub(super) uploads: TenantUploads,
     state: Mutex<State>,
 }
 
@@ -70,8 +72,8 @@ impl Plugin {
 
 impl HostedTenant {
     pub(super) fn new(id: &str) -> Arc<Self> {
-        let (loading, writing, state) = Default::default();
-        Arc::new(Self { id: id.to_owned(), loading, writing, state })
+        let (loading, writing, uploads, state) = Default::default();
+        Arc::new(Self { id: id.to_owned(), loading, writing, uploads, state })
     }
 
     /// `None` unless it can be changed.

@@ -119,6 +119,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("the id of a tenant, and the name of a plugin or a stage", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
     ("the tokens of a tenant", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
     ("the plugins of a tenant", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
+    ("the uploads of a tenant at once", "admin_takes_the_uploads_of_others_while_those_of_one_tenant_are_slow"),
     ("a body", "admin_has_limits_on_names_tokens_plugins_and_bodies"),
     ("standard input", "standard_input_has_a_limit"),
 ];

@@ -483,6 +483,34 @@ fn admin_has_limits_on_names_tokens_plugins_and_bodies() {
 }
 
 #[test]
+fn admin_takes_the_uploads_of_others_while_those_of_one_tenant_are_slow() {
+    let platform = Platform::start("memory:", "");
+    for tenant in ["slow", "other"] {
+        platform.add(tenant, "bare");
+    }
+    let build = numbered(1);
+    let without_body = |_| {
+        let mut stream = TcpStream::connect(&platform.admin).unwrap();
+        let lines = format!("{OF_ADMIN}Connection: close\r\nContent-Length: {}\r\n", build.len());
+        write!(stream, "PUT /tenants/slow/plugins/main HTTP/1.1\r\n{lines}\r\n").unwrap();
+        stream.set_nonblocking(true).unwrap();
+        stream
+    };
+    let uploads: Vec<_> = (0..20).map(without_body).collect();
+    let is_answered = |stream: &&TcpStream| stream.peek(&mut [0]).is_ok();
+    until("all but eight are refused", || uploads.iter().filter(is_answered).count() == 12);
+    platform.upload("other/plugins/main", &numbered(2));
+    assert_eq!(platform.try_upload("slow/plugins/main", &build).problem(), (429, "refused"));
+
+    let waiting: Vec<_> = uploads.iter().filter(|stream| !is_answered(stream)).collect();
+    for mut stream in waiting.iter().copied() {
+        stream.set_nonblocking(false).unwrap();
+        stream.write_all(&build).unwrap();
+    }
+    assert_eq!(waiting.into_iter().map(|stream| answer(stream).status).collect::<Vec<_>>(), [200; 8]);
+}
+
+#[test]
 fn admin_on_a_unix_socket_needs_no_token() {
     let server = Reloading::start(&format!("[admin]\nlisten = 'unix:admin'\ndirectory = '.'\n{PLANS}"), &[]);
     let ask = |lines| answer(begin(UnixStream::connect(server.folder.path().join("admin")).unwrap(), "GET /tenants", lines, ""));
