@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use wasmtime_wasi_http::WasiBody;
 
-use super::frames::{Frames, MAX_UNREAD};
+use super::frames::{Frames, MAX_ROOM, ROOM};
 use super::open_request::REQUEST_BYTES;
 use crate::account::{Account, charged};
 use crate::runtime::http::HeadLimits;
@@ -69,9 +69,9 @@ impl Connection {
         let tasks = Tasks { account, closing: CancellationToken::new() };
         let sender = if version == Version::Http2 {
             let (frames, mut builder) = (Arc::<Frames>::default(), http2::Builder::new(tasks.clone()));
-            builder.max_header_list_size(HeadLimits::ON_THE_WIRE).initial_stream_window_size(REQUEST_BYTES - MAX_UNREAD);
+            builder.max_header_list_size(HeadLimits::ON_THE_WIRE).initial_stream_window_size(REQUEST_BYTES - ROOM);
             // The crate h2 ends a connection whose unread frames take half of this window.
-            builder.initial_connection_window_size(16 * REQUEST_BYTES);
+            builder.initial_connection_window_size(4 * MAX_ROOM);
             let (sender, running) = builder.handshake(TokioIo::new(frames.watch(stream))).await?;
             tasks.execute(async {
                 tokio::select! { _ = running => {}, () = beside => {} }

@@ -1,19 +1,23 @@
 //! Counts the frames that arrive over HTTP/2, which hyper does not tell.
 //!
-//! A window limits only the bytes of a reply. But each unread frame takes memory too, and a feed sends a frame for each event. So the
-//! connection is not read while it has many unread frames.
+//! A window limits only the bytes of a reply. But each unread frame takes memory too, and a feed sends a frame for each event. So those
+//! count for their request. The connection pauses only if they do not fit, because that also holds back its pings and its upload.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 
+use super::open_request::OpenRequest;
 use crate::util::link::{Link, Watcher};
 use crate::util::lock;
 
 /// What the crate h2 keeps for a frame besides its content.
 const FRAME_BYTES: u32 = 256;
 
-/// The most of that for one reply.
-pub(super) const MAX_UNREAD: u32 = 128 << 10;
+/// How much of that each request has room for. It adds more room in such steps.
+pub(super) const ROOM: u32 = 128 << 10;
+
+/// The most room of one request.
+pub(super) const MAX_ROOM: u32 = 4 << 20;
 
 /// The types of frames (RFC 9113, section 6).
 const DATA: u8 = 0;
@@ -29,8 +33,10 @@ struct Count {
     /// The start of the next frame's header, and the bytes until that header.
     header: Vec<u8>,
     rest: usize,
-    /// What the frames take that have arrived since the reader of the reply last found none.
+    /// What the frames take that wait for the reader, and how much of that its request counts for.
     unread: u32,
+    room: u32,
+    request: Weak<OpenRequest>,
     /// The compressed bytes of the last head.
     head: u32,
     paused: Option<Waker>,
@@ -40,6 +46,17 @@ struct Count {
 impl Frames {
     pub(super) fn watch<S>(self: &Arc<Self>, stream: S) -> Link<S, Arc<Self>> {
         Link { stream, watcher: Arc::clone(self) }
+    }
+
+    /// Notes the next request.
+    pub(super) fn begin(&self, request: &Arc<OpenRequest>) {
+        let mut count = lock(&self.0);
+        (count.room, count.request) = (ROOM, Arc::downgrade(request));
+    }
+
+    pub(super) fn one_read(&self) {
+        let mut count = lock(&self.0);
+        count.unread = count.unread.saturating_sub(FRAME_BYTES);
     }
 
     pub(super) fn head_bytes(&self) -> u32 {
@@ -63,7 +80,11 @@ impl Frames {
 impl Watcher for Arc<Frames> {
     fn poll_wanted(&self, cx: &Context<'_>) -> Poll<()> {
         let mut count = lock(&self.0);
-        count.paused = (count.unread >= MAX_UNREAD && !count.is_discarding).then(|| cx.waker().clone());
+        let is_full = |count: &Count| count.unread > count.room && !count.is_discarding;
+        while is_full(&count) && count.room < MAX_ROOM && count.request.upgrade().is_some_and(|it| it.grow(ROOM).is_ok()) {
+            count.room += ROOM;
+        }
+        count.paused = is_full(&count).then(|| cx.waker().clone());
         if count.paused.is_some() { Poll::Pending } else { Poll::Ready(()) }
     }
 

@@ -74,7 +74,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> Service<Requ
             };
             let (open, _running) = (open.upgrade().ok_or(OutgoingError::HttpRequestDenied)?, attempts.subscribe());
             // A layer that follows redirects lets a stranger choose the host.
-            let attempt = OpenRequest::of_layer(Permission::new(&sender.policy, request.uri(), &open.requests)?);
+            let attempt = OpenRequest::of_layer(Permission::new(&sender.policy, request.uri(), &open.requests)?, &open);
             let sent = sender.send(request.map(boxed), options, attempt, &open.requests).await;
             attempts.send_replace(Instant::now());
             sent

@@ -194,7 +194,7 @@ async fn send(
             connecting.await.map_err(|_| Error::ConnectionTimeout)?.map_err(|why| failure::code(&*why))?
         };
         let (connection, connected) = (&mut guard.connection.insert(lent).connection, Instant::now());
-        let frames = connection.frames();
+        let frames = connection.frames().inspect(|frames| frames.begin(&open));
         let replay = frames.is_some().then(|| Replay::of(&mut body));
         let mut failed = tokio::select! {
             biased;

@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use http::Uri;
 use http::uri::Scheme;
@@ -69,8 +69,10 @@ pub(super) struct OpenRequest {
     pub(super) requests: Arc<OpenRequests>,
     share: Mutex<Share>,
     /// Its call names this host and port if it misses its deadline meanwhile.
-    _upstream: Option<Arc<str>>,
+    upstream: Option<Arc<str>>,
     pub(super) permission: Option<Permission>,
+    /// The guest's own request, if the platform's layer has sent this one.
+    original: Option<Weak<Self>>,
 }
 
 /// What a request counts for, in the limit of its instance and in the quota of its tenant.
@@ -118,30 +120,40 @@ impl OpenRequest {
         call: &CallContext,
     ) -> Result<Arc<Self>, Error> {
         let permission = Some(Permission::new(policy, target, requests)?);
-        let bytes = u64::from(REQUEST_BYTES);
-        if requests.bytes.load(Relaxed).saturating_add(bytes) > policy.limits().host_memory() {
-            let count = Arc::strong_count(requests) - 1;
+        let upstream: Option<Arc<str>> = host_and_port(target).map(|(host, port)| format!("{host}:{port}").into());
+        let share = Mutex::new(Share { bytes: 0, memory: account.is_metered().then(|| account.memory_share()) });
+        let open = Self { requests: Arc::clone(requests), share, upstream, permission, original: None };
+        open.grow(REQUEST_BYTES)?;
+        open.upstream.iter().for_each(|upstream| call.upstreams.insert(Arc::downgrade(upstream)));
+        record_effect();
+        Ok(Arc::new(open))
+    }
+
+    /// A request of the platform's layer. The guest's own request counts for it.
+    pub(super) fn of_layer(permission: Permission, original: &Arc<Self>) -> Arc<Self> {
+        let ((requests, share), original) = (Default::default(), Some(Arc::downgrade(original)));
+        Arc::new(Self { requests, share, upstream: None, permission: Some(permission), original })
+    }
+
+    /// Lets it count for more bytes.
+    pub(super) fn grow(&self, bytes: u32) -> Result<(), Error> {
+        if let Some(original) = &self.original {
+            return original.upgrade().ok_or(Error::HttpRequestDenied)?.grow(bytes);
+        }
+        let (requests, bytes) = (&self.requests, u64::from(bytes));
+        let most = self.permission.as_ref().map_or(u64::MAX, |permission| permission.policy.limits().host_memory());
+        let mut share = lock(&self.share);
+        if requests.bytes.load(Relaxed).saturating_add(bytes) > most {
+            // The instance has a clone too, and a new request is not open yet.
+            let count = Arc::strong_count(requests).saturating_sub(1 + usize::from(share.bytes == 0));
             return Err(
                 requests.refuse(format!("the guest has {count} open requests: read or drop their replies, or raise `memory`"))
             );
         }
-        let mut memory = account.is_metered().then(|| account.memory_share());
-        if let Some(memory) = &mut memory {
-            memory.grow(bytes).map_err(|quota| requests.refuse(quota.to_string()))?;
-        }
-        let upstream = host_and_port(target).map(|(host, port)| format!("{host}:{port}").into());
-        if let Some(upstream) = &upstream {
-            call.upstreams.insert(Arc::downgrade(upstream));
-        }
-        record_effect();
+        share.memory.iter_mut().try_for_each(|memory| memory.grow(bytes)).map_err(|quota| requests.refuse(quota.to_string()))?;
+        share.bytes += bytes;
         requests.bytes.fetch_add(bytes, Relaxed);
-        let share = Mutex::new(Share { bytes, memory });
-        Ok(Arc::new(Self { requests: Arc::clone(requests), share, _upstream: upstream, permission }))
-    }
-
-    /// A request of the platform's layer. The guest's own request counts for it.
-    pub(super) fn of_layer(permission: Permission) -> Arc<Self> {
-        Arc::new(Self { requests: Arc::default(), share: Mutex::default(), _upstream: None, permission: Some(permission) })
+        Ok(())
     }
 
     /// The request needs its connection no more, and the host keeps only these bytes of its reply.

@@ -17,6 +17,10 @@ use crate::util::lock;
 /// The most idle connections of a pool, and the most servers that it remembers.
 const MAX_IDLE: usize = 512;
 
+/// A reply of this size can make the buffer of its connection grow, up to half a megabyte. A pool keeps only a few such connections.
+const LARGE_REPLY: usize = 32 << 10;
+const MAX_LARGE: usize = 32;
+
 /// How long a connection stays idle.
 const IDLE_TIME: Duration = Duration::from_secs(30);
 
@@ -65,7 +69,7 @@ pub(super) struct Pool {
     account: Arc<Account>,
     connector: Connector,
     /// The oldest first.
-    idle: Mutex<VecDeque<(Instant, Lent)>>,
+    idle: Mutex<VecDeque<Lent>>,
     /// The servers that have not agreed to HTTP/1.1. They speak only HTTP/2, or do not negotiate.
     without_http1: Mutex<HashSet<Option<Authority>>>,
 }
@@ -77,13 +81,16 @@ pub(super) struct Lent {
     /// Its server, and the version that its requests ask for.
     key: (Option<Scheme>, Option<Authority>, Version),
     pool: Weak<Pool>,
+    /// When it was lent, or given back.
+    since: Instant,
+    is_large: bool,
 }
 
 impl Pool {
     pub(super) fn take_idle(&self, target: &Uri, version: Version) -> Option<Lent> {
         let (key, mut idle) = ((target.scheme().cloned(), target.authority().cloned(), version), lock(&self.idle));
-        let at = idle.iter().rposition(|(_, lent)| lent.key == key && lent.connection.is_ready())?;
-        idle.remove(at).map(|(_, lent)| lent)
+        let at = idle.iter().rposition(|lent| lent.key == key && lent.connection.is_ready())?;
+        idle.remove(at).map(|lent| Lent { since: Instant::now(), ..lent })
     }
 
     pub(super) async fn connect(self: &Arc<Self>, target: &Uri, version: Version) -> Result<Lent, BoxError> {
@@ -104,19 +111,25 @@ impl Pool {
         };
         let pool = Arc::downgrade(self);
         let connection = Connection::open(stream, agreed, Arc::clone(&self.account), end_idle(pool.clone())).await?;
-        Ok(Lent { connection, key, pool })
+        Ok(Lent { connection, key, pool, since: Instant::now(), is_large: false })
     }
 }
 
 impl Lent {
     /// Its request and its reply are complete.
-    pub(super) fn give_back(self) {
+    pub(super) fn give_back(self, reply_bytes: usize) {
         let Some(pool) = self.pool.upgrade() else { return };
-        let mut idle = lock(&pool.idle);
-        if idle.len() >= MAX_IDLE {
-            idle.pop_front();
-        }
-        idle.push_back((Instant::now(), self));
+        let (is_large, mut idle) = (self.is_large || reply_bytes > LARGE_REPLY, lock(&pool.idle));
+        let is_crowded = is_large && idle.iter().filter(|other| other.is_large).count() >= MAX_LARGE;
+        let surplus =
+            if is_crowded { idle.iter().position(|other| other.is_large) } else { (idle.len() >= MAX_IDLE).then_some(0) };
+        drop(surplus.and_then(|at| idle.remove(at)));
+        idle.push_back(Self { since: Instant::now(), is_large, ..self });
+    }
+
+    /// Its request has got no answer. A router that has forgotten this connection has also forgotten those that were idle for longer.
+    pub(super) fn end_older(&self) {
+        self.pool.upgrade().inspect(|pool| lock(&pool.idle).retain(|other| other.key != self.key || other.since > self.since));
     }
 }
 
@@ -125,6 +138,6 @@ async fn end_idle(pool: Weak<Pool>) {
     loop {
         sleep(IDLE_TIME / 10).await;
         let Some(pool) = pool.upgrade() else { continue };
-        while lock(&pool.idle).pop_front_if(|(since, _)| since.elapsed() >= IDLE_TIME).is_some() {}
+        while lock(&pool.idle).pop_front_if(|lent| lent.since.elapsed() >= IDLE_TIME).is_some() {}
     }
 }

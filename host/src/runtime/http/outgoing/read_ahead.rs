@@ -34,7 +34,9 @@ struct Reply {
     ahead: BytesMut,
     /// The bytes of its headers beyond the usual size.
     large_head: usize,
-    /// The trailers or the error after those bytes.
+    /// The bytes that have arrived, with those of a large head.
+    received: usize,
+    /// The trailers or the error after the bytes that are `ahead`.
     last: Next,
     /// `None` after its end.
     rest: Option<WasiBody>,
@@ -75,9 +77,11 @@ impl ReadAhead {
         upload.on_head(&mut response);
         let (mut head, body) = response.into_parts();
         let (is_empty, may_fit) = (body.is_end_stream(), body.size_hint().lower() <= MAX_AHEAD as u64);
+        let large_head = copy_values(&mut head.headers).saturating_sub(USUAL_HEADERS);
         let reply = Arc::new(Mutex::new(Reply {
             ahead: BytesMut::new(),
-            large_head: copy_values(&mut head.headers).saturating_sub(USUAL_HEADERS),
+            large_head,
+            received: large_head,
             last: None,
             rest: Some(body),
             has_reader: false,
@@ -144,7 +148,10 @@ impl Reply {
             self.frames.iter().for_each(|frames| frames.all_read());
             return Poll::Pending;
         };
-        if !matches!(&frame, Some(Ok(frame)) if frame.is_data()) || body.is_end_stream() {
+        self.frames.iter().for_each(|frames| frames.one_read());
+        let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
+        self.received = self.received.saturating_add(data.map_or(0, Bytes::len));
+        if data.is_none() || body.is_end_stream() {
             self.end();
         }
         Poll::Ready(frame)
@@ -160,7 +167,7 @@ impl Reply {
     fn end(&mut self) {
         self.rest = None;
         self.frames.take().inspect(|frames| frames.all_read());
-        self.is_complete = self.upload.take().is_some_and(UploadGuard::on_end);
+        self.is_complete = self.upload.take().is_some_and(|upload| upload.on_end(self.received));
     }
 
     fn report(&self) {

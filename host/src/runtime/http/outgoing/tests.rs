@@ -40,6 +40,19 @@ fn written(parts: usize) -> (WasiBody, oneshot::Receiver<usize>) {
     (WasiBody::new(StreamBody::new(frames).map_err(|never| match never {})), receiver)
 }
 
+fn pool() -> Arc<Pool> {
+    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
+    connections.pool(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap()
+}
+
+async fn read_until(server: &mut TcpStream, end: &[u8]) -> Vec<u8> {
+    let mut got = Vec::new();
+    while !got.ends_with(end) {
+        got.push(server.read_u8().await.unwrap());
+    }
+    got
+}
+
 /// Starts a request, and returns its task, the server's end of the connection, and the head that has arrived there.
 async fn begin(method: Method, length: Option<usize>, body: WasiBody) -> (Task, TcpStream, String) {
     begin_with(RequestOptions::default(), method, length, body).await
@@ -49,13 +62,9 @@ async fn begin_with(options: RequestOptions, method: Method, length: Option<usiz
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let request = Request::builder().method(method).uri(format!("http://{}/", listener.local_addr().unwrap()));
     let request = length.into_iter().fold(request, |request, length| request.header(CONTENT_LENGTH, length)).body(body).unwrap();
-    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
-    let pool = connections.pool(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
-    let task = tokio::spawn(send(pool, request, options, Arc::default()));
-    let (mut server, mut head) = (listener.accept().await.unwrap().0, Vec::new());
-    while !head.ends_with(b"\r\n\r\n") {
-        head.push(server.read_u8().await.unwrap());
-    }
+    let task = tokio::spawn(send(pool(), request, options, Arc::default()));
+    let mut server = listener.accept().await.unwrap().0;
+    let head = read_until(&mut server, b"\r\n\r\n").await;
     (task, server, String::from_utf8(head).unwrap())
 }
 
@@ -198,14 +207,10 @@ async fn get_with_a_late_body_is_sent_once_in_chunks() {
 async fn get_that_is_sent_again_reports_no_lost_upload() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let request = Request::get(format!("http://{}/", listener.local_addr().unwrap())).body(WasiBody::default()).unwrap();
-    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
-    let pool = connections.pool(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
-    let task = tokio::spawn(send(pool, request, RequestOptions::default(), Arc::default()));
+    let task = tokio::spawn(send(pool(), request, RequestOptions::default(), Arc::default()));
     for answer in ["", "HTTP/1.1 204 Yes\r\n\r\n"] {
-        let (mut server, mut head) = (listener.accept().await.unwrap().0, Vec::new());
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(server.read_u8().await.unwrap());
-        }
+        let mut server = listener.accept().await.unwrap().0;
+        read_until(&mut server, b"\r\n\r\n").await;
         server.write_all(answer.as_bytes()).await.unwrap();
     }
     let response = task.await.unwrap().unwrap();
@@ -228,20 +233,21 @@ fn frame(kind: u8, flags: u8, stream: u8, content: &[u8]) -> Vec<u8> {
 
 /// Accepts a connection of HTTP/2, and reads until its request has this content.
 async fn accept_http_2(listener: &TcpListener, content: &[u8]) -> TcpStream {
-    let (mut server, mut got) = (listener.accept().await.unwrap().0, Vec::new());
+    let mut server = listener.accept().await.unwrap().0;
     server.write_all(&frame(4, 0, 0, &[])).await.unwrap();
-    while !got.ends_with(content) {
-        got.push(server.read_u8().await.unwrap());
-    }
+    read_until(&mut server, content).await;
     server
 }
 
 fn begin_grpc(listener: &TcpListener) -> Task {
+    begin_grpc_with(listener, b"order".to_vec())
+}
+
+fn begin_grpc_with(listener: &TcpListener, content: Vec<u8>) -> Task {
     let request = Request::post(format!("http://{}/", listener.local_addr().unwrap())).header("content-type", "application/grpc");
-    let body = http_body_util::Full::from("order").map_err(|never| match never {}).boxed_unsync();
-    let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
-    let pool = connections.pool(&HttpClient::new(false, None, None), Reach::Anywhere).unwrap();
-    tokio::spawn(send(pool, request.body(body).unwrap(), RequestOptions::default(), Arc::default()))
+    let parts: Vec<_> = content.chunks(1_000).map(Bytes::copy_from_slice).collect();
+    let body = StreamBody::new(stream::iter(parts).map(|part| Ok(Frame::data(part)))).boxed_unsync();
+    tokio::spawn(send(pool(), request.body(body).unwrap(), RequestOptions::default(), Arc::default()))
 }
 
 #[tokio::test]
@@ -274,4 +280,82 @@ async fn unread_events_wait_in_the_connection_and_all_arrive() {
     let first = body.frame().await.unwrap().unwrap().into_data().unwrap();
     sleep(Duration::from_secs(1)).await;
     assert_eq!(first.len() + body.collect().await.unwrap().to_bytes().len(), EVENTS);
+}
+
+#[tokio::test]
+async fn upload_over_http_2_goes_on_behind_many_unread_events() {
+    // The upload needs a larger window, which arrives after the events.
+    const UPLOAD: usize = 100_000;
+    let (events, event) = (3_000, [b'x'; 100]);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let task = begin_grpc_with(&listener, [&b"order"[..], &PART[..UPLOAD], b"end"].concat());
+    let mut server = accept_http_2(&listener, b"order").await;
+    let window = |stream| frame(8, 0, stream, &(1_u32 << 20).to_be_bytes());
+    let reply = [frame(1, 4, 1, &[0x88]), frame(0, 0, 1, &event).repeat(events), window(0), window(1), frame(0, 1, 1, &[])];
+    server.write_all(&reply[..4].concat()).await.unwrap();
+    let response = task.await.unwrap().unwrap();
+    timeout(PATIENCE, read_until(&mut server, b"end")).await.unwrap();
+    server.write_all(&reply[4]).await.unwrap();
+    assert_eq!(response.collect().await.unwrap().to_bytes().len(), events * event.len());
+}
+
+/// Leaves this many idle connections in a pool, after replies of this size. Returns the server's ends.
+async fn idle_connections(listener: &TcpListener, pool: &Arc<Pool>, count: usize, size: usize) -> Vec<TcpStream> {
+    let (tasks, mut servers): (Vec<_>, _) = ((0..count).map(|_| begin_post(listener, pool)).collect(), Vec::new());
+    for _ in 0..count {
+        servers.push(listener.accept().await.unwrap().0);
+    }
+    for server in &mut servers {
+        read_until(server, b"\r\n\r\n").await;
+        let head = format!("HTTP/1.1 200 Yes\r\ncontent-length: {size}\r\n\r\n");
+        server.write_all(&[head.as_bytes(), &PART[..size]].concat()).await.unwrap();
+    }
+    for task in tasks {
+        task.await.unwrap().unwrap().collect().await.unwrap();
+    }
+    // A connection is ready a moment after its reply.
+    sleep(Duration::from_millis(100)).await;
+    servers
+}
+
+fn begin_post(listener: &TcpListener, pool: &Arc<Pool>) -> Task {
+    let request = Request::post(format!("http://{}/", listener.local_addr().unwrap())).body(WasiBody::default());
+    tokio::spawn(send(Arc::clone(pool), request.unwrap(), RequestOptions::default(), Arc::default()))
+}
+
+/// Waits until exactly this many are open. They close by themselves only later.
+async fn until_open(mut servers: Vec<TcpStream>, count: usize) {
+    let closing = async {
+        loop {
+            sleep(Duration::from_millis(10)).await;
+            servers.retain(|server| server.try_read(&mut [0; 1_024]).map_or(true, |bytes| bytes > 0));
+            if servers.len() <= count {
+                break;
+            }
+        }
+    };
+    timeout(Duration::from_secs(20), closing).await.unwrap();
+    assert_eq!(servers.len(), count);
+}
+
+#[tokio::test]
+async fn request_without_an_answer_ends_the_connections_that_were_idle_before_it() {
+    let (listener, pool) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), pool());
+    let servers = idle_connections(&listener, &pool, 5, 2).await;
+    let task = begin_post(&listener, &pool);
+    futures_util::future::select_all(servers.iter().map(|server| Box::pin(async { server.peek(&mut [0]).await })))
+        .await
+        .0
+        .unwrap();
+    task.abort();
+    until_open(servers, 0).await;
+}
+
+#[tokio::test]
+async fn pool_keeps_few_connections_whose_buffers_have_grown() {
+    for (size, kept) in [(1_000, 40), (40_000, 32)] {
+        let (listener, pool) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), pool());
+        let servers = idle_connections(&listener, &pool, 40, size).await;
+        until_open(servers, kept).await;
+    }
 }

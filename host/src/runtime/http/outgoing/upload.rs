@@ -268,7 +268,11 @@ impl UploadGuard {
 
     /// Ends its connection at once.
     pub(super) fn close(&mut self) {
-        self.connection.take().inspect(|lent| lent.connection.closing().cancel());
+        let Some(lent) = self.connection.take() else { return };
+        lent.connection.closing().cancel();
+        if self.answer == Answer::Missing {
+            lent.end_older();
+        }
     }
 
     pub(super) fn on_head<B>(&mut self, response: &mut Response<B>) {
@@ -302,13 +306,13 @@ impl UploadGuard {
     }
 
     /// The reply is complete. Returns whether the upload is over too.
-    pub(super) fn on_end(mut self) -> bool {
+    pub(super) fn on_end(mut self, reply_bytes: usize) -> bool {
         if self.answer == Answer::Success {
             self.answer = Answer::KeepsUpload;
         }
         let is_whole = self.upload.is_over() && self.upload.sent().is_whole == Some(true);
         if let Some(connection) = self.connection.take_if(|_| is_whole) {
-            connection.give_back();
+            connection.give_back(reply_bytes);
         }
         self.answer != Answer::KeepsUpload || self.upload.is_over()
     }
