@@ -49,6 +49,19 @@ macro_rules! machine_code {
 machine_code!(Module);
 machine_code!(Component);
 
+/// The most bytes of compiled code and data: this many, and this many times the size of the file. Real builds grow to about three times
+/// their size. But wasmtime fills the gaps in a memory or a table, so a module of 50 bytes can become 16 MiB.
+const BASE_SIZE: usize = 32 << 20;
+const GROWTH: usize = 8;
+
+/// Refuses this many bytes as the code of this file.
+pub(super) fn check_size(size: usize, wasm: &[u8]) -> Result<()> {
+    let most = wasm.len().saturating_mul(GROWTH).saturating_add(BASE_SIZE);
+    let remedy = "use fewer modules, or leave no large gaps in their memories and tables";
+    wasmtime::ensure!(size <= most, "its compiled code and data exceed {} MiB, the most for its size: {remedy}", most >> 20);
+    Ok(())
+}
+
 /// A whole component, or one part of a component that was split.
 pub(super) struct Part<T> {
     pub(super) code: T,
@@ -65,7 +78,13 @@ impl<T: MachineCode> Part<T> {
         // They are in memory by then, so a later change of the file has no effect. The writers of the directory are trusted, as
         // `CodeCache` documents.
         let cached = file.as_ref().and_then(|file| file.read(|bytes| unsafe { T::from_bytes(engine, bytes) }));
-        let compile = || T::compile(engine, wasm).inspect(|code| file.iter().for_each(|file| file.write(code.to_bytes())));
+        let compile = || {
+            let code = T::compile(engine, wasm)?;
+            // Before it could push the code of others out of the cache.
+            check_size(code.size(), wasm)?;
+            file.iter().for_each(|file| file.write(code.to_bytes()));
+            Ok::<_, wasmtime::Error>(code)
+        };
         let code = cached.map_or_else(compile, Ok)?;
         let images = if engine.get_memory_init_cow() { super::images::count(wasm) } else { 0 };
         Ok(Self { code, digest, images, share: OnceLock::new() })

@@ -6,7 +6,7 @@ use wasmtime::component::Component;
 use wasmtime::{Engine, Module};
 
 use super::compiled::CompiledComponent;
-use super::part::{MachineCode, Part};
+use super::part::{MachineCode, Part, check_size};
 use super::shared_code::{CodeDigest, SharedCode};
 use super::split::{ImportedModule, Move, Needs, Split, Splitting, split};
 use super::{Footprint, OpenCodeCache, Target, without_async};
@@ -81,6 +81,7 @@ impl PartCompiler {
             let needs = whole.code.resources_required().map(|it| Needs { memories: it.num_memories, tables: it.num_tables });
             Ok((Arc::new(whole), Vec::new(), Vec::new(), needs))
         })?;
+        check_size(modules.iter().map(|module| module.code.size()).sum::<usize>() + component.code.size(), wasm)?;
         let footprint = Footprint::read(wasm)?;
         // No limit would count its growth, and no deadline could end a wait on it.
         wasmtime::ensure!(!footprint.has_shared_memory, "it has a shared memory: build it without threads");
@@ -127,16 +128,17 @@ pub(super) fn try_out<T>(
         (!in_use.contains(digest.as_bytes())).then(|| (digest, turn(digest)))
     };
     let in_parts = in_parts(&compiler.engine, wasm, splitting, |split| {
-        if let Some((digest, _turn)) = turn_if_new(&split.rest) {
-            compiler.load::<Component>(&split.rest, digest)?;
-        }
+        let rest = turn_if_new(&split.rest).map(|(digest, _turn)| compiler.load::<Component>(&split.rest, digest));
+        let mut size = rest.transpose()?.map_or(0, |rest| rest.code.size());
         for module in &split.modules {
-            match module {
+            let part = match module {
                 ImportedModule::Code(code) => {
                     turn_if_new(code).map(|(digest, _turn)| compiler.load::<Module>(code, digest)).transpose()?
                 }
                 ImportedModule::Data(data) => Some(compiler.load::<Module>(data, ComponentDigest::of(data))?),
             };
+            size += part.map_or(0, |part| part.code.size());
+            check_size(size, wasm)?;
         }
         Ok(())
     });

@@ -65,6 +65,11 @@ pub(in crate::serve) fn with_sections(count: usize) -> Vec<u8> {
     [component(""), [CUSTOM, 1, 0].repeat(count)].concat()
 }
 
+/// Each module has two bytes of data, with 16 MB between them. None is instantiated.
+pub(in crate::serve) fn with_sparse_memories(count: usize) -> Vec<u8> {
+    component(&r#"(core module (memory 256) (data (i32.const 0) "a") (data (i32.const 16000000) "z"))"#.repeat(count))
+}
+
 pub(super) fn with_exports(count: usize) -> Vec<u8> {
     let export = |at| [b"\0\x07", format!("f{at:06}").as_bytes(), b"\x01\0\0"].concat();
     [component(""), section(11, &[number(count - 1).to_vec(), (1..count).flat_map(export).collect()].concat())].concat()
