@@ -1,6 +1,6 @@
 //! Finds the place where the types of two functions differ. Types count by their structure, as in the linker.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use bellwether::printable::short_line;
 use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeOwner};
@@ -33,6 +33,12 @@ pub(super) fn first_difference(of_world: &Function<'_>, of_plugin: &Function<'_>
     if one.params.len() != other.params.len() && !are_named_alike {
         let (count, plural) = (one.params.len(), if one.params.len() == 1 { "" } else { "s" });
         return Some(format!("the world has {count} parameter{plural}, and the plugin {}", other.params.len()));
+    }
+    // JSON names its arguments, so such a plugin would get one under the name of another.
+    let places: HashMap<_, _> = parameters.iter().enumerate().map(|(at, (name, _))| (*name, at)).collect();
+    let moved = other.params.iter().enumerate().find(|(at, it)| places.get(it.name.as_str()).is_some_and(|place| place != at));
+    if let Some((_, moved)) = moved.filter(|_| fit == Fit::Grown) {
+        return Some(format!("the parameter `{}` has another position in the world", moved.name));
     }
     let is_new = |ty| fit == Fit::Grown && other.result.is_none() && matches!(world.kind(ty), Some(TypeDefKind::Option(_)));
     if one.result.is_some() != other.result.is_some() && !one.result.is_some_and(is_new) {

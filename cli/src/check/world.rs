@@ -248,6 +248,16 @@ mod tests {
     }
 
     #[test]
+    fn world_refuses_a_served_plugin_that_has_a_parameter_at_another_position() {
+        let world = |parameters: &str| World::of_text(&SHOP.replace("show: string", parameters));
+        let misfits = |parameters| misfits(&world("source: string, target: string"), &world(parameters), &["stock"]);
+        assert_eq!(misfits("origin: string, target: string"), [""; 0]);
+        for parameters in ["target: string, source: string", "target: string, other: string"] {
+            assert!(matches!(&misfits(parameters)[..], [only] if only.contains("`target` has another position")), "{parameters}");
+        }
+    }
+
+    #[test]
     fn world_tells_resources_of_two_interfaces_apart() {
         let world = |of: &str| {
             let interfaces = "package my:shop; interface cash { resource account; } interface card { resource account; }";
