@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bellwether::config::{Config, FixedSettings, HttpConfig};
 use bellwether::{Runtime, Tenant};
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::task::{Id, JoinSet};
@@ -69,7 +70,7 @@ pub(super) struct Apps<'a> {
     /// The guests whose former builds still have requests.
     replaced: BTreeSet<String>,
     jobs: JoinSet<Event>,
-    /// How many of the jobs load stages or remove a tenant.
+    /// How many of the jobs load stages or the admin API's plugins, or remove a tenant.
     other_jobs: usize,
     /// `None` unless a start or a reload is under way.
     report: Option<Report>,
@@ -82,6 +83,8 @@ pub(super) enum Event {
     Loaded(String, Box<Attempt>),
     Changed(String, Box<Change>),
     Stages(Arc<LoadedStages>),
+    /// The tenants of the admin API have their edited plans, except for these plugins and stages.
+    AdminTenants(Vec<String>),
     /// A tenant was removed after this guest.
     Removed(String, Arc<Tenant>),
 }
@@ -137,6 +140,7 @@ impl<'a> Apps<'a> {
         let plan = Plan::new(settings, Some(&config), options, false)?;
         let mut apps = Self::new(settings, options, settings.trial_runtime(Some(config), &options.stages).await?, &plan);
         if let (_, Some(admin)) = apps.load(plan, None, None).await? {
+            admin.check_folder()?;
             admin.check_worlds().await?;
         }
         first_of(apps.start_faults.take().unwrap_or_default())?;
@@ -152,7 +156,8 @@ impl<'a> Apps<'a> {
     ) -> Result<(), Failure> {
         let plan = Plan::new(settings, Some(&config), options, false)?;
         let apps = Self::new(settings, options, settings.trial_runtime(Some(config), &options.stages).await?, &plan);
-        Self { stores: Some(stores), ..apps }.accept(plan).await.map(drop)
+        let (accepted, _) = Self { stores: Some(stores), ..apps }.accept(plan).await?;
+        accepted.admin.as_ref().map_or(Ok(()), AdminSettings::check_folder)
     }
 
     fn new(settings: &'a Settings, options: &'a Options, runtime: Runtime, plan: &Plan) -> Self {
@@ -300,8 +305,9 @@ impl<'a> Apps<'a> {
         let admin = AdminSettings::of(&plan)?;
         self.admin.iter().try_for_each(|running| running.check(admin.as_ref()))?;
         let tenants = self.tenants.prepare(&mut plan, self.runtime(), self.start_faults.is_some()).await?;
-        let slots = plan.guests.iter().map(|(name, planned)| {
+        let slots = plan.guests.iter_mut().map(|(name, planned)| {
             let present = self.guests.get(name).filter(|guest| guest.can_follow(planned));
+            planned.former_imports = present.and_then(|guest| guest.plan.usable_imports().cloned());
             (name.clone(), present.map_or_else(Slot::new, |guest| Arc::clone(&guest.slot)))
         });
         let slots = slots.collect();
@@ -319,7 +325,8 @@ impl<'a> Apps<'a> {
         let mut report = self.report.take().unwrap_or_else(Report::new);
         self.note_settings(&plan, &mut report);
         if let Some((running, settings)) = self.admin.as_ref().zip(admin) {
-            running.apply(settings, self.shared.clone());
+            self.other_jobs += 1;
+            self.jobs.spawn(running.apply(settings, self.shared.clone()).map(Event::AdminTenants));
         }
         for stages in self.tenants.apply(&mut tenants, &plan) {
             self.await_stages(stages);
@@ -400,6 +407,12 @@ impl<'a> Apps<'a> {
                 }
             }
             Event::Stages(stages) => self.finish_stages(&stages),
+            Event::AdminTenants(failed) => {
+                self.other_jobs -= 1;
+                if let Some(report) = &mut self.report {
+                    report.failed.extend(failed);
+                }
+            }
             Event::Removed(name, tenant) => {
                 self.other_jobs -= 1;
                 self.tenants.forget(&tenant);

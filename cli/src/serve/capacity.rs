@@ -15,6 +15,11 @@ pub(super) fn connections() -> usize {
     files.saturating_sub((files / 4).max(64)).clamp(1, Semaphore::MAX_PERMITS)
 }
 
+/// The most connections to the admin API. The open files that those of guests leave free have room for them.
+pub(super) fn admin_connections() -> usize {
+    usize::try_from(bellwether::system::limits::descriptors() / 16).unwrap_or(usize::MAX).clamp(32, 1024)
+}
+
 /// The most instances in the address space, if that is limited. It is only an estimate: the library's budget decides.
 pub(super) fn instances() -> Option<usize> {
     usize::try_from(getrlimit(Resource::As).current? / INSTANCE).ok()

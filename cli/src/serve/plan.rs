@@ -50,6 +50,8 @@ pub(super) struct PlannedGuest {
     /// The world of the platform, which a plugin has to fit.
     pub(super) world: Option<Arc<PlannedWorld>>,
     pub(super) imports: Option<ImportsConfig>,
+    /// Those that it had before a reload. They apply while the token of the others cannot be read.
+    pub(super) former_imports: Option<ImportsConfig>,
     pub(super) tokens: Result<Option<BearerTokens>, Failure>,
     /// Why no new build may serve.
     pub(super) hold: Option<Failure>,
@@ -99,6 +101,7 @@ impl Plan {
             let file = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
             PlannedGuest {
                 imports: imports.as_ref().or(configured.as_ref().and_then(ConfiguredGuest::imports)).cloned(),
+                former_imports: None,
                 title: file.display().to_string(),
                 tenant: configured.as_ref().map_or(name, ConfiguredGuest::tenant_id).to_owned(),
                 file,
@@ -166,6 +169,10 @@ impl PlannedGuest {
         let Some(Err(why)) = self.imports.as_ref().map(|imports| &imports.token) else { return Ok(()) };
         let setting = if self.configured.is_some() { self.setting("imports.token") } else { "--imports-token-file".to_owned() };
         Err(Failure::new(status::CONFIG, format!("{setting}: {why}")))
+    }
+
+    pub(super) fn usable_imports(&self) -> Option<&ImportsConfig> {
+        Some(self.imports.as_ref()?).filter(|imports| imports.token.is_ok()).or(self.former_imports.as_ref())
     }
 
     pub(super) fn pin(&self) -> Option<ComponentDigest> {

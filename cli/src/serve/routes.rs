@@ -72,7 +72,7 @@ impl App {
             slot: Arc::clone(slot),
             timeout: guest.policy.get_call_limits().http_response,
             cache,
-            backend: guest.imports.as_ref().and_then(|imports| Backend::new(imports, &guest.tenant)),
+            backend: guest.usable_imports().and_then(|imports| Backend::new(imports, &guest.tenant)),
             access,
             is_plugin: guest.is_plugin,
         }

@@ -24,7 +24,7 @@ use super::listener::{Accepted, Listener};
 use super::request_record::{self, AnyBody, RecordedBody, RequestRecord};
 use super::routes::{App, Routes, boxed, plain_response};
 use super::unread_body::RequestBody;
-use super::{Options, request_trace};
+use super::{Options, capacity, request_trace};
 use crate::metrics::{GuestStates, Readiness};
 
 /// The most requests at once on a connection of HTTP/2.
@@ -36,9 +36,6 @@ const STREAM_WINDOW: u32 = 64 << 10;
 /// Those of all its requests. The crate h2 also counts 256 bytes for each unread frame, and ends the connection at half of this
 /// window. So unread uploads cannot use it up, and one upload cannot end the connection, even with a frame for each byte.
 const CONNECTION_WINDOW: u32 = 2 * 256 * STREAM_WINDOW + STREAMS * STREAM_WINDOW;
-
-/// The most connections to the admin API. The open files that guests leave free have room for them.
-const ADMIN_CONNECTIONS: usize = 32;
 
 pub(super) struct Server {
     routes: RwLock<Arc<Routes>>,
@@ -111,7 +108,7 @@ impl Server {
             explains: false,
             admin: self.admin.clone(),
             is_for_admin: true,
-            places: Arc::new(Semaphore::new(ADMIN_CONNECTIONS)),
+            places: Arc::new(Semaphore::new(capacity::admin_connections())),
             readiness: self.readiness.clone(),
             http: self.http.clone(),
             draining,
@@ -120,9 +117,9 @@ impl Server {
         server
     }
 
-    /// The admin API has few connections, so idle ones must not get all of them.
+    /// Idle connections must not get all places of the admin API.
     fn keeps_connections(&self) -> bool {
-        self.readiness.is_ready() && (!self.is_for_admin || self.places.available_permits() >= ADMIN_CONNECTIONS / 2)
+        self.readiness.is_ready() && (!self.is_for_admin || self.places.available_permits() >= capacity::admin_connections() / 2)
     }
 
     fn for_metrics(&self) -> GuestStates {

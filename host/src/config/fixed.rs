@@ -58,6 +58,12 @@ impl FixedSettings {
         values.chain(stages).collect()
     }
 
+    /// Whether the platform has a stage with this name.
+    #[must_use]
+    pub fn has_stage(&self, name: &str) -> bool {
+        self.stages.contains_key(name)
+    }
+
     /// Notes that the stages of `edited` were added to the process, which cannot remove them again.
     pub fn add_stages_of(&mut self, edited: &Self) {
         for (name, is_shared) in &edited.stages {

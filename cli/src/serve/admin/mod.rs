@@ -5,12 +5,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-use bellwether::config::{AdminConfig, BearerTokens};
+use bellwether::config::{AdminConfig, BearerTokens, FixedSettings};
 use bellwether::runtime::Usage;
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock};
 use tokio::task::JoinSet;
 
-use self::record::Folder;
+use self::record::{Folder, Record};
 use self::tenant::HostedTenant;
 use self::uploads::Uploads;
 use super::access::Access;
@@ -41,6 +43,8 @@ pub(super) struct AdminSettings {
     plans: BTreeMap<String, PlannedGuest>,
     /// The ids and the tokens of the configuration's own tenants, and the tokens of this API. No tenant of the API can have them.
     reserved: (HashSet<String>, HashSet<[u8; 32]>),
+    /// It has the names of the platform's stages.
+    fixed: FixedSettings,
 }
 
 pub(super) struct Admin {
@@ -61,6 +65,10 @@ struct Context {
     shared: Shared,
 }
 
+fn refuse(why: String) -> Result<(), Failure> {
+    Err(Failure::new(status::CONFIG, why))
+}
+
 /// A name is part of a path, of a file's name and of a prefix in the store.
 fn is_name(text: &str) -> bool {
     text.len() <= MAX_NAME
@@ -78,14 +86,14 @@ impl AdminSettings {
     /// A plan with a missing secret is an error of the file, because it concerns many tenants.
     pub(super) fn of(plan: &Plan) -> Result<Option<Self>, Failure> {
         let Some((config, plans)) = plan.admin.clone() else { return Ok(None) };
-        let refuse = |setting: &str, why: &str| Failure::new(status::CONFIG, format!("`admin.{setting}`: {why}"));
-        Address::parse(&config.listen).map_err(|why| refuse("listen", &why))?;
+        let wrong = |setting: &str, why: &str| Failure::new(status::CONFIG, format!("`admin.{setting}`: {why}"));
+        Address::parse(&config.listen).map_err(|why| wrong("listen", &why))?;
         plans.values().try_for_each(PlannedGuest::check_secrets)?;
-        let own = config.tokens.clone().map_err(|why| refuse("token", &why))?;
+        let own = config.tokens.clone().map_err(|why| wrong("token", &why))?;
         let of_guests = plan.guests.values().filter_map(|guest| guest.tokens.as_ref().ok()?.as_ref());
         let mut tokens: HashSet<_> = of_guests.flat_map(|tokens| &tokens.0).copied().collect();
         if !own.iter().flat_map(|own| &own.0).collect::<HashSet<_>>().into_iter().all(|token| tokens.insert(*token)) {
-            return Err(refuse("token", "also opens a guest: give the API tokens of its own"));
+            return Err(wrong("token", "also opens a guest: give the API tokens of its own"));
         }
         let access = own.map_or(Access::NoBrowser { needs_local_host: false }, Access::Token);
         Ok(Some(Self {
@@ -93,7 +101,36 @@ impl AdminSettings {
             access,
             plans,
             reserved: (plan.guests.values().map(|guest| guest.tenant.clone()).collect(), tokens),
+            fixed: plan.fixed.clone(),
         }))
+    }
+
+    /// Refuses what a reload would refuse, for the tenants in a folder that another process may be using.
+    pub(super) fn check_folder(&self) -> Result<(), Failure> {
+        Folder::peek(&self.config.directory)
+            .try_for_each(|record| self.check_apart(&record.id, &tokens_of(&record).0).and_then(|()| self.check_serves(&record)))
+    }
+
+    /// Refuses a guest that has the id of a tenant, or one of its tokens.
+    fn check_apart(&self, id: &str, tokens: &[[u8; 32]]) -> Result<(), Failure> {
+        if self.reserved.0.contains(id) {
+            return refuse(format!("{id} is a tenant of the admin API: give the guest of the configuration another name"));
+        }
+        if tokens.iter().any(|token| self.reserved.1.contains(token)) {
+            return refuse(format!("a token of the configuration also opens the tenant {id}: give each its own"));
+        }
+        Ok(())
+    }
+
+    /// Refuses settings with which a tenant would not be served after a start.
+    fn check_serves(&self, Record { id, plan, stages, .. }: &Record) -> Result<(), Failure> {
+        if !self.plans.contains_key(plan) {
+            return refuse(format!("`plans.{plan}` is missing, and the tenant {id} has it: first give that tenant another plan"));
+        }
+        match stages.keys().find(|name| self.fixed.has_stage(name)) {
+            Some(name) => refuse(format!("the tenant {id} has its own stage {name}: give the platform's stage another name")),
+            None => Ok(()),
+        }
     }
 
     pub(super) async fn check_worlds(&self) -> Result<(), Failure> {
@@ -109,7 +146,13 @@ impl Admin {
     pub(super) async fn start(settings: AdminSettings, shared: Shared) -> Result<Arc<Self>, Failure> {
         let (listen, folder) =
             (Address::parse(&settings.config.listen).map_err(Failure::usage)?, Folder::open(&settings.config.directory)?);
-        let (records, context) = (folder.read()?, RwLock::new(Arc::new(Context { settings, shared })));
+        let records = folder.read()?;
+        for record in &records {
+            settings.check_apart(&record.id, &tokens_of(record).0)?;
+            // This concerns only its tenant, whose plan and stages the API can change.
+            settings.check_serves(record).unwrap_or_else(|why| output::warn(&why.to_string()));
+        }
+        let context = RwLock::new(Arc::new(Context { settings, shared }));
         let (tenants, tokens, uploads, removed) = Default::default();
         let admin = Arc::new(Self { listen, folder, context, tenants, tokens, uploads, removed });
         let mut loads = JoinSet::new();
@@ -119,7 +162,6 @@ impl Admin {
             tenant.accept(&admin, record);
             loads.spawn(tenant.refresh(Arc::clone(&admin)));
         }
-        admin.check(Some(&admin.context().settings)).unwrap_or_else(|why| output::warn(&why.to_string()));
         while let Ok(Some(_)) = tokio::time::timeout(PATIENCE, loads.join_next()).await {}
         loads.detach_all();
         Ok(admin)
@@ -136,7 +178,6 @@ impl Admin {
 
     /// Refuses a reload that would take from a tenant its plan, or give its id or token to a guest.
     pub(super) fn check(&self, edited: Option<&AdminSettings>) -> Result<(), Failure> {
-        let refuse = |why: String| Err(Failure::new(status::CONFIG, why));
         let Some(edited) = edited else { return refuse("the removal of `[admin]` needs a restart".to_owned()) };
         let running = self.context();
         if matches!((&self.listen, &edited.access), (Address::Tcp(_), Access::NoBrowser { .. })) {
@@ -149,29 +190,21 @@ impl Admin {
                 .filter(|_| running.settings.plans.get(name).is_some_and(|former| !covers(former)))
                 .map_or(Ok(()), Err)?;
         }
-        for (id, plan) in self.all().iter().filter_map(|tenant| Some((&tenant.id, tenant.plan()?))) {
-            if !edited.plans.contains_key(&plan) {
-                return refuse(format!(
-                    "`plans.{plan}` is missing, and the tenant {id} has it: first give that tenant another plan"
-                ));
-            }
-            if edited.reserved.0.contains(id) {
-                return refuse(format!("{id} is a tenant of the admin API: give the guest of the configuration another name"));
-            }
+        for record in self.all().iter().filter_map(|tenant| tenant.record()) {
+            edited.check_apart(&record.id, &[]).and_then(|()| edited.check_serves(&record))?;
         }
-        match self.tokens.lock().iter().find(|(token, _)| edited.reserved.1.contains(*token)) {
-            Some((_, id)) => refuse(format!("a token of the configuration also opens the tenant {id}: give each its own")),
-            None => Ok(()),
-        }
+        // These include the tokens of records that are being written.
+        self.tokens.lock().iter().try_for_each(|(token, id)| edited.check_apart(id, &[*token]))
     }
 
-    /// Gives all tenants their edited plans at once. Their builds follow.
-    pub(super) fn apply(self: &Arc<Self>, settings: AdminSettings, shared: Shared) {
+    /// Gives all tenants their edited plans at once. The future loads their builds, and returns what has failed.
+    pub(super) fn apply(self: &Arc<Self>, settings: AdminSettings, shared: Shared) -> impl Future<Output = Vec<String>> + use<> {
         *self.context.write() = Arc::new(Context { settings, shared });
-        for tenant in self.all() {
+        let loads = self.all().into_iter().map(|tenant| {
             tenant.follow_plan(self);
-            tokio::spawn(tenant.refresh(Arc::clone(self)));
-        }
+            tokio::spawn(tenant.refresh(Arc::clone(self)))
+        });
+        join_all(loads).map(|ends| ends.into_iter().flatten().flatten().collect())
     }
 
     /// The route of a tenant's plugin.
@@ -205,6 +238,6 @@ impl Admin {
     }
 }
 
-fn tokens_of(record: &record::Record) -> BearerTokens {
+fn tokens_of(record: &Record) -> BearerTokens {
     BearerTokens(record.tokens.iter().map(|token| *token.0.as_bytes()).collect())
 }

@@ -18,6 +18,7 @@ use crate::output;
 /// The version of the format of a record.
 const VERSION: u32 = 1;
 
+const FOLDER: &str = "bellwether-tenants";
 const RECORD: &str = "tenant.json";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +76,7 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn open(directory: &Path) -> Result<Self, Failure> {
-        let own = OwnFolder::open(directory.join("bellwether-tenants"));
+        let own = OwnFolder::open(directory.join(FOLDER));
         let own = own.map_err(|why| Failure::of_file(&why, "give `admin.directory` another directory"))?;
         let cannot = |why: &dyn std::fmt::Display| Failure::system(&format!("cannot lock {}", own.path().display()), why);
         let lock = File::open(own.path()).map_err(|why| cannot(&why))?;
@@ -84,6 +85,12 @@ impl Folder {
             fs::TryLockError::Error(why) => cannot(&why),
         })?;
         Ok(Self { own, _lock: lock })
+    }
+
+    /// The records that can be read, without the lock. It changes nothing.
+    pub(super) fn peek(directory: &Path) -> impl Iterator<Item = Record> {
+        let tenants = fs::read_dir(directory.join(FOLDER)).into_iter().flatten().flatten();
+        tenants.filter_map(|tenant| serde_json::from_slice(&fs::read(tenant.path().join(RECORD)).ok()?).ok())
     }
 
     /// Reads all records, and deletes the leftovers. A record that cannot be read is left as it is, and concerns only its tenant.

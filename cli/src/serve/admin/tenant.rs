@@ -19,6 +19,7 @@ use crate::serve::access::Access;
 use crate::serve::apps::SWEEP;
 use crate::serve::load::{Attempt, Load, Read};
 use crate::serve::plan::PlannedGuest;
+use crate::serve::reload_report;
 use crate::serve::routes::App;
 use crate::serve::slot::Slot;
 use crate::serve::stages::{self, StageLoad};
@@ -162,7 +163,7 @@ impl HostedTenant {
                 context.shared.runtime.tenant(&self.id, plan.policy.clone()).map(|new| *handle = Some(new)).map_err(Failure::from)
             }
         };
-        *fault = applied.err().inspect(|why| output::warn(&format!("the requests of the tenant {} get 503: {why}", self.id)));
+        *fault = applied.err().inspect(|why| output::warn(&format!("the tenant {} is not served: {why}", self.id)));
         for (name, digest) in &record.plugins {
             let Some(plugin) = plugins.get_mut(name) else { continue };
             // Without its plan it has no limits for a route, and its calls get 404.
@@ -178,20 +179,23 @@ impl HostedTenant {
         plan.for_plugin(&self.id, name, admin.folder.build(&self.id, digest), digest.0)
     }
 
-    /// Loads what its record has, as far as that or its plan has changed.
-    pub(super) async fn refresh(self: Arc<Self>, admin: Arc<Admin>) {
-        let _loading = self.loading.lock().await;
-        let Some(record) = self.record() else { return };
+    /// Loads what its record has, as far as that or its plan has changed. Returns what has failed, in the words of the log.
+    pub(super) async fn refresh(self: Arc<Self>, admin: Arc<Admin>) -> Vec<String> {
+        let (_loading, mut failed) = (self.loading.lock().await, Vec::new());
+        let Some(record) = self.record() else { return failed };
         for (what, why) in &self.load_stages(&admin, &record).await.faults {
             output::warn(&format!("cannot load {what}: {why}"));
+            failed.push(what.clone());
         }
         for (name, digest) in &record.plugins {
             let attempt = self.load(&admin, &record.plan, name, *digest, None).await;
             if let Err(why) = &attempt.result {
                 output::warn(&format!("cannot load the plugin {}/{name}: {why}", self.id));
+                failed.push(reload_report::guest(&format!("{}/{name}", self.id)));
             }
             self.serve(name, attempt);
         }
+        failed
     }
 
     /// Gives it the stages of this record. The caller holds `loading`.

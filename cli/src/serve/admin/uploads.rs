@@ -10,7 +10,7 @@ use super::requests::Refusal;
 /// Those of all tenants that are in memory.
 pub(super) type Uploads = Places<16>;
 
-/// The most uploads of one tenant. Each that waits takes one of the API's few connections.
+/// The most uploads of one tenant. Each that waits takes one of the API's connections.
 const OF_TENANT: usize = 8;
 
 #[derive(Default)]

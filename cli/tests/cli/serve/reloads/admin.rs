@@ -273,6 +273,7 @@ fn admin_refuses_damaged_builds_while_the_former_one_serves() {
         (builds::with_nested_types(100_000), "100 types"),
         (builds::with_nested_components(100_000), "100 levels"),
         (builds::with_copied_types(990), "cannot be read within"),
+        (builds::with_sparse_memories(5), "compiled code and data"),
         (builds::with_functions(40_000), "5000 functions"),
         (builds::with_doubling_type(18), "north/main"),
     ] {
@@ -437,9 +438,6 @@ fn admin_needs_its_token_and_cannot_reach_the_configuration() {
 
     for (config, told) in [
         (own.clone(), "needs a restart"),
-        (format!("{ADMIN}[plans.bare]"), "first give that tenant another plan"),
-        (format!("{ADMIN}{PLANS}{}", own.replace("own", "north")), "is a tenant of the admin API"),
-        (format!("{ADMIN}{PLANS}{}", own.replace("tenant-own", "tenant-north")), "also opens the tenant north"),
         (format!("{ADMIN}{PLANS}{}", own.replace("'own:'", "''")), "where the tenants of `[admin]` have their data"),
         (format!("{ADMIN}{PLANS}{}", own.replace("'/own'", "'/tenants/own'")), "begins with \"/tenants\""),
         (format!("{ADMIN}{PLANS}prefix = 'own:'"), "`plans.bare.prefix` is not for a plan"),
@@ -453,6 +451,50 @@ fn admin_needs_its_token_and_cannot_reach_the_configuration() {
     assert_eq!(platform.call("north/main/count", "{}").status, 500, "its plan has lost its caches");
     platform.server.reload(&format!("{}{PLANS}", ADMIN.replace("of-the-platform", "of-the-next-month")));
     assert_eq!(platform.ask("GET /tenants").status, 401);
+}
+
+#[test]
+fn reload_waits_for_the_plugins_of_the_admin_api_and_names_those_that_fail() {
+    let platform = Platform::start("memory:", "");
+    for (tenant, plan) in [("north", "bare"), ("south", "basic")] {
+        platform.add(tenant, plan);
+        platform.upload(&format!("{tenant}/plugins/main"), &numbered(1));
+    }
+    platform.server.reload_without("the guest north/main", &format!("{ADMIN}{PLANS}world = 'wit'"));
+    assert_eq!(metric(platform.server.metrics, "bellwether_config_last_reload_successful"), 0);
+    platform.server.reload(&format!("{ADMIN}{PLANS}"));
+}
+
+#[test]
+fn configuration_that_clashes_with_a_tenant_of_the_admin_api_is_refused_in_time() {
+    let (platform, own) = (Platform::start("memory:", ""), plugin("own", "token = 'token-of-the-tenant-own'"));
+    platform.add("north", "basic");
+    platform.upload("north/stages/pack", &wasm("example-msgpack"));
+    let folder = platform.server.folder.path().to_owned();
+    let fails = |args: &[&str], told: &str| {
+        let mut command = bellwether(&[args, &["--config", "bellwether.toml", "--store", "memory:"]].concat());
+        let mut child = command.current_dir(&folder).spawn().unwrap();
+        let notes = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let notes: String = notes.inspect(|line| _ = line.contains("listening on").then(|| child.kill())).collect();
+        assert!(notes.contains(told) && child.wait().unwrap().code().is_some_and(|code| code != 0), "{args:?}: {notes}");
+    };
+    let clashes = [
+        (format!("{ADMIN}{PLANS}{}", own.replace("own", "north")), "is a tenant of the admin API"),
+        (format!("{ADMIN}{PLANS}{}", own.replace("tenant-own", "tenant-north")), "also opens the tenant north"),
+        (format!("{ADMIN}[plans.bare]"), "first give that tenant another plan"),
+        (format!("{ADMIN}{PLANS}[[stage]]\nname = 'pack'\nfile = {:?}", component("example-msgpack")), "has its own stage"),
+    ];
+    for (config, told) in &clashes {
+        let notes = platform.server.try_reload(config);
+        assert!(notes.contains("nothing has changed") && notes.contains(told), "{told}: {notes}");
+        fails(&["config", "check", "--serve"], told);
+    }
+    drop(platform.server.serving);
+    // The other two concern only that tenant.
+    for (config, told) in &clashes[..2] {
+        fs::write(folder.join("bellwether.toml"), format!("version = 1\n{config}")).unwrap();
+        fails(&["serve", "--listen", "127.0.0.1:0"], told);
+    }
 }
 
 #[test]
@@ -472,10 +514,12 @@ fn admin_has_limits_on_names_tokens_plugins_and_bodies() {
         let mut kept = TcpStream::connect(&platform.admin).unwrap();
         write!(kept, "GET /tenants/b HTTP/1.1\r\n{OF_ADMIN}\r\n").unwrap();
         kept.set_read_timeout(Some(bellwether_tests::wait::BEFORE_TIMEOUTS)).unwrap();
-        assert!(next_response(&mut kept).starts_with("HTTP/1.1 404"));
-        kept
+        let head = next_response(&mut kept);
+        assert!(head.starts_with("HTTP/1.1 404"));
+        Some(kept).filter(|_| !head.contains("connection: close"))
     };
-    drop((0..100).map(keep).collect::<Vec<_>>());
+    let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(&platform.admin).unwrap()).collect();
+    drop(((0..1_100).map(keep).collect::<Vec<_>>(), silent));
     let mut huge = TcpStream::connect(&platform.admin).unwrap();
     write!(huge, "PUT /tenants/a/plugins/n0 HTTP/1.1\r\n{OF_ADMIN}Connection: close\r\nContent-Length: 6000000000\r\n\r\n")
         .unwrap();

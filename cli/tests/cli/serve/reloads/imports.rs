@@ -145,6 +145,21 @@ fn import_names_its_tenant_call_and_trace_and_keeps_its_connection() {
 }
 
 #[test]
+fn imports_keep_their_address_and_token_while_a_new_token_cannot_be_read() {
+    let (former, next) = (Backend::start(|_| ok(3)), Backend::start(|_| ok(4)));
+    let server = asking(&former.url, "imports.token = 'of-the-platform'");
+    let edited = config(&next.url, "imports.token = { file = 'next.token' }");
+    for _ in 0..2 {
+        server.reload_without("the guest a", &edited);
+        assert_eq!(server.serving.call("/a/locked", article("tea")).json, 3);
+        assert_eq!(former.take()[0].header("authorization"), Some("Bearer of-the-platform"));
+    }
+    server.write("next.token", "of-the-next-month");
+    server.reload(&edited);
+    assert_eq!(server.serving.call("/a/locked", article("tea")).json, 4);
+}
+
+#[test]
 fn import_reaches_a_unix_socket_from_the_command_line() {
     let folder = tempfile::tempdir().unwrap();
     write_world(folder.path(), WORLD);
