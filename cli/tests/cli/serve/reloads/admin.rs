@@ -516,7 +516,7 @@ fn admin_has_limits_on_names_tokens_plugins_and_bodies() {
         kept.set_read_timeout(Some(bellwether_tests::wait::BEFORE_TIMEOUTS)).unwrap();
         let head = next_response(&mut kept);
         assert!(head.starts_with("HTTP/1.1 404"));
-        Some(kept).filter(|_| !head.contains("connection: close"))
+        (!head.contains("connection: close")).then_some(kept)
     };
     let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(&platform.admin).unwrap()).collect();
     drop(((0..1_100).map(keep).collect::<Vec<_>>(), silent));

@@ -240,10 +240,10 @@ async fn accept_http_2(listener: &TcpListener, content: &[u8]) -> TcpStream {
 }
 
 fn begin_grpc(listener: &TcpListener) -> Task {
-    begin_grpc_with(listener, b"order".to_vec())
+    begin_grpc_with(listener, b"order")
 }
 
-fn begin_grpc_with(listener: &TcpListener, content: Vec<u8>) -> Task {
+fn begin_grpc_with(listener: &TcpListener, content: &[u8]) -> Task {
     let request = Request::post(format!("http://{}/", listener.local_addr().unwrap())).header("content-type", "application/grpc");
     let parts: Vec<_> = content.chunks(1_000).map(Bytes::copy_from_slice).collect();
     let body = StreamBody::new(stream::iter(parts).map(|part| Ok(Frame::data(part)))).boxed_unsync();
@@ -288,7 +288,7 @@ async fn upload_over_http_2_goes_on_behind_many_unread_events() {
     const UPLOAD: usize = 100_000;
     let (events, event) = (3_000, [b'x'; 100]);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let task = begin_grpc_with(&listener, [&b"order"[..], &PART[..UPLOAD], b"end"].concat());
+    let task = begin_grpc_with(&listener, &[&b"order"[..], &PART[..UPLOAD], b"end"].concat());
     let mut server = accept_http_2(&listener, b"order").await;
     let window = |stream| frame(8, 0, stream, &(1_u32 << 20).to_be_bytes());
     let reply = [frame(1, 4, 1, &[0x88]), frame(0, 0, 1, &event).repeat(events), window(0), window(1), frame(0, 1, 1, &[])];
