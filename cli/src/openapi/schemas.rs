@@ -56,7 +56,7 @@ impl<'a> Schemas<'a> {
     /// The object of the named schemas, and all names. An error continues a sentence about the world.
     pub(super) fn finish(mut self) -> Result<(Node, Names), String> {
         if self.count > MAX_SCHEMAS {
-            return Err(format!("has types with more than {MAX_SCHEMAS} parts: use fewer"));
+            return Err(format!("has types that need more than {MAX_SCHEMAS} schemas: use fewer"));
         }
         let names = self.wishes.choose(self.world);
         self.named.sort_unstable_by_key(|(name, _)| &names[*name]);

@@ -117,7 +117,7 @@ fn openapi_counts_cases_without_a_value_for_its_limit() {
     let variants: Vec<_> =
         (0..10).map(|at| format!("variant v{at} {{ {} }} export f{at}: func(it: v{at});", cases.join(", "))).collect();
     let ended = describe(&format!("world w {{ {} }}", variants.concat()));
-    assert!(ended.stderr.contains("more than 50000 parts"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("more than 50000 schemas"), "{}", ended.stderr);
 }
 
 #[test]

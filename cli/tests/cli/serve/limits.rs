@@ -74,7 +74,7 @@ const OF_BUILDS: &[Trial] = &[
     ("the parts of all types, if each use counts", 16, 90, "1000000 parts", |at, n| {
         at.world(&builds::doubling("record r# { a: @, b: @ }", n))
     }),
-    ("the schemas of an OpenAPI document", 13, 16, "50000 parts", |at, n| {
+    ("the schemas of an OpenAPI document", 13, 16, "50000 schemas", |at, n| {
         at.world(&builds::doubling("type r# = tuple<@, @>;", n))
     }),
     ("the types of a plugin that is called by name", 16, 18, "16 MiB", |at, n| at.call(&builds::with_doubling_type(n))),

@@ -28,6 +28,7 @@ fn request_uses_http_1_unless_it_or_its_server_needs_http_2() {
             &["h2", "http/1.1"][..],
             &[("size=0", "1.1"), (web, "1.1"), (GRPC, "2.0"), ("header=te:trailers", "2.0"), ("header=trailer:sum", "2.0")][..],
         ),
+        (&["h2", "http/1.1"], &[("header=te:deflate,trailers", "2.0")]),
         (&["h2"], &[("size=0", "2.0"), (GRPC, "2.0")]),
         (&["http/1.1"], &[("size=0", "1.1"), (GRPC, "1.1")]),
         (&[], &[("size=0", "1.1"), (GRPC, "1.1")]),

@@ -31,8 +31,9 @@ impl Version {
     /// HTTP/2 only for gRPC and trailers. Without TLS, a server cannot say that it lacks HTTP/2, so only gRPC gets it there.
     pub(super) fn of<B>(request: &Request<B>) -> Self {
         let text = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let is_grpc = text(CONTENT_TYPE).split(['+', ';']).next().is_some_and(|it| it.eq_ignore_ascii_case("application/grpc"));
-        let has_trailers = request.headers().contains_key(TRAILER) || text(TE).eq_ignore_ascii_case("trailers");
+        let is = |part: &str, word| part.trim().eq_ignore_ascii_case(word);
+        let is_grpc = text(CONTENT_TYPE).split(['+', ';']).next().is_some_and(|it| is(it, "application/grpc"));
+        let has_trailers = request.headers().contains_key(TRAILER) || text(TE).split(',').any(|it| is(it, "trailers"));
         if is_grpc || has_trailers && request.uri().scheme() == Some(&Scheme::HTTPS) { Self::Http2 } else { Self::Http1 }
     }
 }
