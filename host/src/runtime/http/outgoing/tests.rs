@@ -236,6 +236,8 @@ async fn accept_http_2(listener: &TcpListener, content: &[u8]) -> TcpStream {
     let mut server = listener.accept().await.unwrap().0;
     server.write_all(&frame(4, 0, 0, &[])).await.unwrap();
     read_until(&mut server, content).await;
+    // The client's window applies only once its settings are acknowledged.
+    server.write_all(&frame(4, 1, 0, &[])).await.unwrap();
     server
 }
 
