@@ -11,6 +11,9 @@ pub(crate) const INSTANCES: usize = 1_000;
 /// The most memories of a guest. Each takes 4 GiB of address space, however small it is.
 pub(crate) const MEMORIES: u32 = 64;
 
+/// The most core instances of a build that is compiled. Each level of components can double them, and wasmtime lists them all.
+const MAX_COMPILED_INSTANCES: u64 = 100_000;
+
 /// The bytes of an empty core instance.
 const INSTANCE: u64 = 512;
 
@@ -22,6 +25,8 @@ const ITEM: u64 = 32;
 pub(crate) struct Footprint {
     /// The bytes of its core instances.
     pub(crate) bytes: u64,
+    /// The number of those whose modules are known.
+    instances: u64,
     /// Its component instances that can have handles.
     pub(crate) handle_tables: u64,
     /// Whether it has objects or exceptions. All its modules share one heap for them, which is as large a mapping as a memory.
@@ -44,7 +49,7 @@ struct Scope {
 }
 
 impl Footprint {
-    /// Reads a component that the compiler has accepted.
+    /// Reads a component, which need not be valid.
     pub(crate) fn read(bytes: &[u8]) -> wasmparser::Result<Self> {
         let mut parser = Parser::new(0);
         parser.set_features(WasmFeatures::all());
@@ -63,7 +68,7 @@ impl Footprint {
                 Payload::End(_) => {
                     let Scope { is_module, mut sum, .. } = std::mem::replace(&mut scope, outer.pop().unwrap_or_default());
                     if is_module {
-                        sum.bytes += INSTANCE;
+                        (sum.bytes, sum.instances) = (sum.bytes + INSTANCE, 1);
                         largest = largest.max(sum.bytes);
                         scope.modules.push(sum);
                     } else {
@@ -83,9 +88,16 @@ impl Footprint {
         })
     }
 
+    pub(super) fn check_instances(&self) -> wasmtime::Result<()> {
+        let most = MAX_COMPILED_INSTANCES;
+        wasmtime::ensure!(self.instances <= most, "it has more than {most} core instances: use at most {INSTANCES}");
+        Ok(())
+    }
+
     fn add(&mut self, part: Option<&Self>) {
         let Some(part) = part else { return };
         self.bytes = self.bytes.saturating_add(part.bytes);
+        self.instances = self.instances.saturating_add(part.instances);
         self.handle_tables = self.handle_tables.saturating_add(part.handle_tables);
         self.unknown = self.unknown.saturating_add(part.unknown);
     }

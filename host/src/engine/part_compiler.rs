@@ -67,6 +67,9 @@ impl PartCompiler {
         digest: ComponentDigest,
         splitting: Splitting,
     ) -> wasmtime::Result<CompiledComponent> {
+        // The compiler has the better error for a damaged file.
+        let footprint = Footprint::read(wasm);
+        footprint.iter().try_for_each(Footprint::check_instances)?;
         let module = |module: &ImportedModule<'_>| match module {
             ImportedModule::Code(code) => self.modules.get_or_compile(code, |digest| self.load(code, digest)),
             ImportedModule::Data(data) => self.load(data, ComponentDigest::of(data)).map(Arc::new),
@@ -82,7 +85,7 @@ impl PartCompiler {
             Ok((Arc::new(whole), Vec::new(), Vec::new(), needs))
         })?;
         check_size(modules.iter().map(|module| module.code.size()).sum::<usize>() + component.code.size(), wasm)?;
-        let footprint = Footprint::read(wasm)?;
+        let footprint = footprint?;
         // No limit would count its growth, and no deadline could end a wait on it.
         wasmtime::ensure!(!footprint.has_shared_memory, "it has a shared memory: build it without threads");
         let needs = needs.map(|needs| Needs { memories: needs.memories.saturating_add(footprint.has_heap.into()), ..needs });
@@ -123,6 +126,7 @@ pub(super) fn try_out<T>(
 ) -> wasmtime::Result<()> {
     let changed = compiler.rewrite(wasm);
     let wasm = changed.as_ref().map_or(wasm, |(changed, _)| changed);
+    Footprint::read(wasm).iter().try_for_each(Footprint::check_instances)?;
     let turn_if_new = |part: &[u8]| {
         let digest = ComponentDigest::of(part);
         (!in_use.contains(digest.as_bytes())).then(|| (digest, turn(digest)))

@@ -68,6 +68,7 @@ const OF_BUILDS: &[Trial] = &[
     ("[reading](#how-a-build-is-read) it, or a world", 5, 990, "cannot be read within", |at, n| {
         at.call(&builds::with_copied_types(n))
     }),
+    ("its core instances", 9, 40, "100000 core instances", |at, n| at.call(&builds::with_doubling_instances(n))),
     ("its compiled code and data", 2, 20, "compiled code and data", |at, n| at.call(&builds::with_sparse_memories(n))),
     ("the functions of a world", 5_000, 40_000, "5000 functions", |at, n| at.describe(&builds::with_functions(n))),
     ("the levels of a type, with its aliases", 100, 50_000, "100 levels", |at, n| at.world(&builds::chained_aliases(n))),

@@ -70,6 +70,13 @@ pub(in crate::serve) fn with_sparse_memories(count: usize) -> Vec<u8> {
     component(&r#"(core module (memory 256) (data (i32.const 0) "a") (data (i32.const 16000000) "z"))"#.repeat(count))
 }
 
+/// Each level instantiates the next one twice.
+pub(super) fn with_doubling_instances(levels: usize) -> Vec<u8> {
+    let twice = |inner, _| format!("(component {inner}) (instance (instantiate 0)) (instance (instantiate 0))");
+    let all = (0..levels).fold("(core module) (core instance (instantiate 0))".to_owned(), twice);
+    component(&format!("(component $all {all}) (instance (instantiate $all))"))
+}
+
 pub(super) fn with_exports(count: usize) -> Vec<u8> {
     let export = |at| [b"\0\x07", format!("f{at:06}").as_bytes(), b"\x01\0\0"].concat();
     [component(""), section(11, &[number(count - 1).to_vec(), (1..count).flat_map(export).collect()].concat())].concat()
