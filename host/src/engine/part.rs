@@ -82,7 +82,9 @@ impl<T: MachineCode> Part<T> {
             let code = T::compile(engine, wasm)?;
             // Before it could push the code of others out of the cache.
             check_size(code.size(), wasm)?;
-            file.iter().for_each(|file| file.write(code.to_bytes()));
+            if let Some(file) = &file {
+                file.write(code.to_bytes());
+            }
             Ok::<_, wasmtime::Error>(code)
         };
         let code = cached.map_or_else(compile, Ok)?;
