@@ -49,8 +49,8 @@ macro_rules! machine_code {
 machine_code!(Module);
 machine_code!(Component);
 
-/// The most bytes of compiled code and data: this many, and this many times the size of the file. Real builds grow to about three times
-/// their size. But wasmtime fills the gaps in a memory or a table, so a module of 50 bytes can become 16 MiB.
+/// The most bytes of compiled code and data: this many, and this many times the size of the file. The size of the file alone is no bound,
+/// because wasmtime fills the gaps in a memory or a table, so a module of 50 bytes can become 16 MiB.
 const BASE_SIZE: usize = 32 << 20;
 const GROWTH: usize = 8;
 
