@@ -68,7 +68,7 @@ use self::pipeline::named_keys::NamedKeys;
 use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate, stage_id};
 use self::policy::Expiry;
 use self::rate_limiter::RateSetting;
-use self::read::history::{MissStreak, ReadWindow};
+use self::read::history::{ReadWindow, RecentMisses};
 use self::read::sharing::SharedReads;
 use self::update::increment::WaitingIncrements;
 use self::update::turns::KeyTurns;
@@ -195,7 +195,7 @@ struct Inner {
     update_timeout: Duration,
     fills_in_background: bool,
     pending_claims: PendingClaims,
-    miss_streak: MissStreak,
+    recent_misses: RecentMisses,
     read_window: ReadWindow,
     ongoing: Arc<Ongoing>,
     near: LazyNearCache,
@@ -367,7 +367,7 @@ impl Caches {
             update_timeout: settings.update_timeout,
             fills_in_background: settings.fills_in_background,
             pending_claims,
-            miss_streak: MissStreak::default(),
+            recent_misses: RecentMisses::default(),
             read_window: ReadWindow::default(),
             ongoing: Arc::clone(&self.ongoing),
             near: LazyNearCache::new(self.near.clone(), settings.near, self.account.clone()),

@@ -200,9 +200,19 @@ pub struct ClaimRequest {
     pub seen: Option<Bytes>,
     /// For a caller with little memory: an entry of more bytes that the caller does not have is neither sent nor claimed.
     pub largest: Option<usize>,
-    /// Whether the caller has just found the entries missing. A store can be faster then, and take another round trip for those that
-    /// exist by now.
-    pub expects_missing: bool,
+    /// Whether the entries exist, as far as the caller knows or cares.
+    pub presence: Presence,
+}
+
+/// Which entries a [`ClaimRequest`] is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// They can exist or not.
+    Any,
+    /// The caller has just found them missing. A store can be faster then, and take another round trip for those that exist by now.
+    ProbablyMissing,
+    /// Only a key that does not exist is claimed. Any other is [`ClaimOutcome::Exists`], also for a repeated request.
+    OnlyMissing,
 }
 
 /// The answer to a [`ClaimRequest`].
@@ -210,6 +220,8 @@ pub struct ClaimRequest {
 pub enum ClaimOutcome {
     /// The entry does not exist, and the request did not ask to claim it in that case.
     Absent,
+    /// The key exists, and the request was for [`Presence::OnlyMissing`].
+    Exists,
     /// The entry has a value, which is either not due or being refreshed by somebody else.
     Hit(Bytes),
     /// The entry is claimed.
@@ -247,6 +259,9 @@ pub struct FillRequest {
     pub due: Option<Millis>,
     /// How long the entry stays; `None`: until it is deleted.
     pub kept: Option<Millis>,
+    /// The keys of tags. The value is dropped unless each has this generation, which then lasts at least as long as the entry. It is
+    /// also dropped if the store cannot use all these keys at once.
+    pub if_current: Vec<(String, Generation)>,
 }
 
 /// What a value may replace. If anything else is stored, the value is dropped.

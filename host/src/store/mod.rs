@@ -48,7 +48,7 @@ pub use crate::names::{LockKeys, LockMode};
 pub use crate::rate::TakeRequest;
 pub use entries::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Counter, DiscardRequest, Entry, EntryStore, FillRequest,
-    INVALIDATION_RETENTION, IncrementRequest, ReadLimit, ReadOutcome, Replacement, StaleValue, SwapRequest, TagRequest,
+    INVALIDATION_RETENTION, IncrementRequest, Presence, ReadLimit, ReadOutcome, Replacement, StaleValue, SwapRequest, TagRequest,
     TagVersion, TouchOutcome, TouchRequest, Ttl, WriteCondition,
 };
 pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, LockSelection, MAX_HOLDERS};

@@ -11,7 +11,7 @@ mod cache_batches;
 mod cache_counters;
 mod cache_encryption;
 mod cache_format;
-mod cache_miss_streaks;
+mod cache_misses;
 mod cache_model;
 mod cache_near;
 mod cache_outages;

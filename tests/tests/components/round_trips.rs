@@ -81,7 +81,7 @@ async fn round_trips_of_a_native_call_carry_its_tags() {
     let counted = Counted::start().await;
     let pages = counted.cache("pages").with_tags(["news", "user:1"]).unwrap();
     let lookup = async || assert_eq!(pages.get_or_insert_with("home", || async { 1 }).await, Ok(1));
-    assert_eq!(counted.of_tagged_page(lookup).await, [4, 1, 4]);
+    assert_eq!(counted.of_tagged_page(lookup).await, [3, 1, 3]);
     let get_many = async || assert_eq!(pages.get_many(["home", "other"]).await, Ok(vec![Some(1), None]));
     assert_eq!(counted.round_trips(async || {}, get_many).await, 1);
 }
@@ -91,5 +91,5 @@ async fn round_trips_of_a_guest_s_call_carry_its_tags() {
     let counted = Counted::start().await;
     let guest = unlisted(&counted.runtime, granted()).load(compiled("test-blocking")).await.unwrap();
     let lookup = async || assert!(guest.run(GuestRun::default().args(["tagged-page"])).await.unwrap().success());
-    assert_eq!(counted.of_tagged_page(lookup).await, [4, 1, 4]);
+    assert_eq!(counted.of_tagged_page(lookup).await, [3, 1, 3]);
 }

@@ -20,6 +20,7 @@ use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{Millis, millis};
 use crate::envelope::{DEFAULT_EXPIRY, Digests, Envelope, Tag};
 use crate::error::Error;
+use crate::names::tag_key;
 use crate::store::{ClaimRelease, Entry, FillRequest, WriteCondition};
 
 pub(in crate::cache) struct Answer<'a> {
@@ -67,11 +68,14 @@ impl Cache {
             chunk_size = claim.lease().map_or(chunk_size, |_| CHUNK_CLAIMS);
             known.extend(claim.preconditions().tags_except(options.tags));
         }
+        // Boxed here and below, so that a plain answer does not reserve room for these futures.
+        if is_prepaid && !options.tags.is_empty() && Box::pin(self.answer_if_current(&mut answers, options)).await {
+            return Ok(());
+        }
         let (mut tags, mut outdated) = (Arc::default(), Vec::new());
         if !options.tags.is_empty() || !known.is_empty() {
             let payer = if is_prepaid { self.inner.store.prepaid() } else { self.inner.store.clone() };
             let names = if options.snapshot.is_some() { &[] } else { options.tags };
-            // Boxed here and below, so that a plain answer does not reserve room for these futures.
             let read = Box::pin(self.read_tags(&payer, names, options.kept, known)).await;
             let (snapshot, others) =
                 read.inspect_err(|error| answers.iter_mut().for_each(|answer| *answer.result = Err(error.clone())))?;
@@ -101,6 +105,26 @@ impl Cache {
         }
         join_all(outdated).await;
         Ok(())
+    }
+
+    /// Lets the request of a single answer check and prolong its tags, which saves the round trip that reads them. Returns false if
+    /// that is not possible, or if the store has refused: only the tags tell why.
+    async fn answer_if_current(&self, answers: &mut [Answer<'_>], options: AnswerOptions<'_>) -> bool {
+        let ([Answer { claim, .. }], store, prefix) = (&*answers, &self.inner.store, &self.inner.pipeline.key_prefix) else {
+            return false;
+        };
+        let known = &claim.preconditions().known;
+        // A refused value must not count against a quota, and a pending invalidation has to come first.
+        let is_possible = store.free.locate(prefix).has_all_keys && !self.limits_writes() && store.deletions.is_empty();
+        if !is_possible || !known.iter().map(|tag| &tag.name).eq(options.tags) {
+            return false;
+        }
+        let mut requests = self.answer_requests(answers, known).await;
+        for request in &mut requests {
+            request.if_current = known.iter().map(|tag| (tag_key(prefix, &tag.name), tag.generation)).collect();
+        }
+        self.send_answers(answers, requests, options.operation).await;
+        answers.iter().all(|answer| *answer.result != Ok(false))
     }
 
     /// One request for each answer whose result is no error afterwards.
@@ -141,7 +165,7 @@ impl Cache {
             Payload::Encoded(value) => self.fill_request(key, value.clone(), lifetime, took, tags)?,
             Payload::Failure(envelope, why) => {
                 let entry = Entry { bytes: pipeline.seal(&key, envelope, Digests::default(), tags, why.as_bytes())?, key };
-                FillRequest { entry, replaces, due: None, kept: lifetime.kept }
+                FillRequest { entry, replaces, due: None, kept: lifetime.kept, if_current: Vec::new() }
             }
         };
         answer.claim.lease().map_or(Ok(()), |_| self.count_entries(std::iter::once(&request.entry)))?;
@@ -170,7 +194,7 @@ impl Cache {
                     self.inner.metrics.written(1, request.entry.bytes.len());
                     self.end_claim(answer, true);
                 }
-                Ok(false) => refused.push(async move {
+                Ok(false) if request.if_current.is_empty() => refused.push(async move {
                     answer.voided().await;
                     // An update of the stale value leaves the claim in the entry.
                     let lease = answer.claim.lease();

@@ -17,7 +17,7 @@ use crate::cache::{Cache, Vacancy};
 use crate::envelope::Claim;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::store::sending::{pipelined, when_sent};
-use crate::store::{ClaimOutcome, ClaimRequest, DiscardRequest};
+use crate::store::{ClaimOutcome, ClaimRequest, DiscardRequest, Presence};
 
 /// A call that asks for claims.
 #[derive(Clone, Copy)]
@@ -48,6 +48,8 @@ pub(in crate::cache) struct Question<'a> {
 pub(in crate::cache) enum Expected {
     /// Nothing, as a moment ago. Such a claim is cheaper.
     Nothing,
+    /// Its read is still under way, and tells what is there. So only a missing entry is claimed, and the caller pays only then.
+    Unknown,
     /// A value, a placeholder, or whatever else.
     #[default]
     Anything,
@@ -85,7 +87,7 @@ impl Cache {
 impl Claimant<'_> {
     /// Claims entries, and asks once more for those whose replies were lost. Dropping this releases the claims.
     pub(in crate::cache) async fn ask(self, keys: &[&str], question: Question<'_>) -> Vec<Result<ClaimReply, Error>> {
-        if self.cache.tags.is_empty() || question.expected != Expected::Nothing {
+        if self.cache.tags.is_empty() || !matches!(question.expected, Expected::Nothing | Expected::Unknown) {
             return self.ask_without_tags(keys, question).await;
         }
         // Boxed, so that claims without tags do not reserve room for this future.
@@ -204,7 +206,7 @@ impl Claimant<'_> {
                 }
                 Ok(ClaimOutcome::Hit(stored)) => Ok(ClaimReply::Hit(stored)),
                 Ok(ClaimOutcome::Busy { lease_left }) => Ok(ClaimReply::Busy(lease_left)),
-                Ok(ClaimOutcome::Absent) => Ok(ClaimReply::Busy(Duration::ZERO)),
+                Ok(ClaimOutcome::Absent | ClaimOutcome::Exists) => Ok(ClaimReply::Busy(Duration::ZERO)),
                 Ok(ClaimOutcome::TooLarge(_)) => Ok(ClaimReply::TooLarge),
                 Err(error) if is_disconnected(&error) => {
                     lost.push((position, lease));
@@ -228,11 +230,18 @@ impl Claimant<'_> {
         if cold && Handle::try_current().is_err() {
             return Err(Invalid::NoRuntime.into());
         }
-        let expects_missing = expected == Expected::Nothing || entries > 1;
-        Ok(ClaimRequest { claim: Claim::random()?, lease, cold, early, seen: seen.cloned(), largest, expects_missing })
+        let presence = match expected {
+            Expected::Unknown => Presence::OnlyMissing,
+            _ if expected == Expected::Nothing || entries > 1 => Presence::ProbablyMissing,
+            _ => Presence::Any,
+        };
+        Ok(ClaimRequest { claim: Claim::random()?, lease, cold, early, seen: seen.cloned(), largest, presence })
     }
 
     async fn send(self, keys: &[&str], question: Question<'_>, request: &ClaimRequest) -> Vec<Result<ClaimOutcome, Error>> {
+        if question.expected == Expected::Unknown {
+            return self.cache.inner.store.prepaid().claim(keys, request).await;
+        }
         let ([key], Expected::Unreadable) = (keys, question.expected) else {
             return self.cache.inner.store.claim(keys, request).await;
         };

@@ -138,6 +138,11 @@ impl InProcess {
         place
     }
 
+    /// Whether a caller in this process computes the entry, or waits for it.
+    pub(in crate::cache) fn knows(&self, key: &str) -> bool {
+        !self.is_empty() && lock(&self.0.records).contains_key(key)
+    }
+
     /// See [`Record::is_claim_taken_in_turns`].
     pub(in crate::cache) fn is_claim_taken_in_turns(&self, key: &str, is_new: bool) -> bool {
         !self.is_empty() && lock(&self.0.records).get(key).is_some_and(|record| record.is_claim_taken_in_turns(is_new))

@@ -4,6 +4,7 @@
 //! in a circle, in whichever order they name them.
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,6 +66,7 @@ pub(in crate::cache) enum Outcome<T> {
 }
 
 /// One call. It does not know the type of the values, so that it is compiled once.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 struct Call<'a, 'n> {
     cache: &'a Cache,
     delivery: &'a Delivery,
@@ -87,6 +89,8 @@ struct Call<'a, 'n> {
     keeps_memory: bool,
     /// How many entries the next request reads at most.
     window: usize,
+    /// Whether its next read is its first.
+    is_unread: bool,
     /// How many entries were missing, and are claimed.
     misses: usize,
     /// For how long its claims waited for it, each time that it came too late.
@@ -163,9 +167,17 @@ impl Cache {
             let rules = self.rules(request.purpose, 1);
             let (key, mut entry) = self.entry(rules, name, named);
             let (mut reserved, mut invalidated) = (Reservation::of(self.inner.read_memory.as_ref()), None);
-            if near.is_none() && matches!(entry.progress.action(), Action::Read) {
-                let (event, value) = self.read_shared(&key, request.purpose, &mut reserved, &mut invalidated).await;
-                if let (Event::Read(stored, _), Some(value)) = (&event, value) {
+            let is_shared = near.is_none() && matches!(entry.progress.action(), Action::Read);
+            if is_shared {
+                // Of the callers that want a popular entry, the first has sent its claim already.
+                let claims = self.claims_ahead(rules, [(&*key, name)].into_iter()) && !self.inner.ongoing.reads.is_awaited(&key);
+                let ((mut event, value), lease) = {
+                    let read = pin!(self.read_shared(&key, request.purpose, &mut reserved, &mut invalidated));
+                    self.read_and_claim_one(read, claims.then_some(&key), |(event, _)| *event == Event::Missing).await
+                };
+                if let Some(lease) = lease {
+                    (event, entry.held) = (Event::Claimed, Held::Lease(lease));
+                } else if let (Event::Read(stored, _), Some(value)) = (&event, value) {
                     match value.and_then(|value| (request.read)(name, reserved.attach(value))) {
                         Ok(value) => return Ok(self.fresh_hit(rules, stored, value)),
                         Err(error) => entry.held = Held::Unreadable(error),
@@ -173,11 +185,13 @@ impl Cache {
                 }
                 entry.progress.step(rules, &key, event);
             }
+            let misses = usize::from(matches!(entry.held, Held::Lease(_)));
             let (keys, mut entries) = ([key], [entry]);
             let (delivery, mut value) = (Delivery::default(), None);
             let call = Call::new(self, request, &delivery, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
             let receive = |_, cbor| (request.read)(name, cbor).map(|read| value = Some(read));
-            delivery.receive_from(Call { reserved, invalidated, ..call }.start(deadline), receive).await?;
+            let call = Call { reserved, invalidated, misses, is_unread: !is_shared, ..call };
+            delivery.receive_from(call.start(deadline), receive).await?;
             let [entry] = entries;
             self.outcome(request, entry, value)
         })
@@ -262,7 +276,7 @@ impl Cache {
     fn fresh_hit<T>(&self, rules: Rules, stored: &[u8], value: T) -> Outcome<T> {
         self.inner.metrics.served(stored);
         if rules.wait().is_some() {
-            self.inner.miss_streak.record(false);
+            self.inner.recent_misses.record(false);
         }
         Outcome::Hit(value)
     }
@@ -270,7 +284,7 @@ impl Cache {
     /// An entry at its beginning, and its key in the store. That is empty if it has none.
     fn entry<'a>(&self, rules: Rules, name: &'a str, key: Result<String, Error>) -> (String, Entry<'a>) {
         let progress = match &key {
-            Ok(key) => Progress::new(rules, self.inner.miss_streak.is_long() && self.refuse_recursion(key, name).is_ok()),
+            Ok(_) => Progress::new(),
             Err(error) => Progress::without_key(rules, error.clone()),
         };
         if let (Err(error), Action::BeginUnshared) = (&key, progress.action()) {
@@ -341,6 +355,7 @@ impl<'a, 'n> Call<'a, 'n> {
             bytes: 0,
             keeps_memory: false,
             window,
+            is_unread: true,
             misses: 0,
             delays: Vec::new(),
             invalidated: None,
@@ -397,9 +412,7 @@ impl<'a, 'n> Call<'a, 'n> {
                 Step::InProcess
             }
             Action::Decode(_) => Step::Decode,
-            Action::ClaimUnread | Action::ClaimMissing | Action::Claim { .. } | Action::Replace(_) | Action::RemoveNotice(_) => {
-                Step::Claim
-            }
+            Action::ClaimMissing | Action::Claim { .. } | Action::Replace(_) | Action::RemoveNotice(_) => Step::Claim,
             Action::Read | Action::ReadFromFull(_) => Step::Read,
             Action::Begin => Step::Begin,
             Action::End(_) => Step::Return,
@@ -418,7 +431,8 @@ impl<'a, 'n> Call<'a, 'n> {
     /// Tells the next lookups what this one has found. It began with this `window`.
     fn record_history(&self, window: usize) {
         let inner = &self.cache.inner;
-        inner.miss_streak.record(self.misses > 0 && self.misses == self.entries.len());
+        // A claim behind the read would have found the key of an invalidated entry taken.
+        inner.recent_misses.record(self.misses > 0 && 2 * self.misses >= self.entries.len() && self.invalidated.is_none());
         if self.bytes > self.max_bytes && !self.rules.is_alone {
             let last_hit = self.entries.iter().rposition(|entry| matches!(entry.held, Held::Delivered));
             inner.read_window.narrow(last_hit.map_or(0, |position| position + 1));
@@ -467,8 +481,23 @@ impl<'a, 'n> Call<'a, 'n> {
         self.reserved = Reservation::of(self.memory);
         // Only once, because a caller that joins the wait of others may never get to delete the entry.
         let claims = self.invalidated.is_none() && self.rules.wait().is_some() && matches!(self.at(0), Some((.., Action::Read)));
-        let fetched = self.cache.fetch_one(key, self.near, &mut self.reserved, claims.then_some(&mut self.invalidated)).await;
-        self.report_read(0, fetched);
+        let ahead = self.claims_ahead(&[0]).then_some(key.as_str());
+        let (fetched, lease) = {
+            let read = pin!(self.cache.fetch_one(key, self.near, &mut self.reserved, claims.then_some(&mut self.invalidated)));
+            self.cache.read_and_claim_one(read, ahead, Fetched::is_missing).await
+        };
+        match lease {
+            Some(lease) => self.report(0, Event::Claimed, Held::Lease(lease)),
+            None => self.report_read(0, fetched),
+        }
+    }
+
+    /// Whether the read of the entries at these positions also claims them.
+    fn claims_ahead(&mut self, positions: &[usize]) -> bool {
+        std::mem::take(&mut self.is_unread) && {
+            let entries = positions.iter().map(|position| self.at(*position).map_or(("", ""), |(name, key, _)| (key, name)));
+            self.cache.claims_ahead(self.rules, entries)
+        }
     }
 
     /// Reads entries. Their values are decoded while further replies arrive.
@@ -490,13 +519,26 @@ impl<'a, 'n> Call<'a, 'n> {
         // A guest has one reservation for all entries, because two of one call could wait for each other.
         let size = if self.memory.is_some() { keys.len().max(1) } else { CHUNK_ENTRIES };
         let (mut replies, mut claims) = (OrderedFutures::default(), false);
+        let (cache, claims_ahead) = (self.cache, self.claims_ahead(&positions));
         for keys in keys.chunks(size) {
-            replies.push(self.cache.fetch_list(keys, fetch));
+            replies.push(async move {
+                let read = pin!(cache.fetch_list(keys, fetch));
+                if !claims_ahead {
+                    return (read.await, Vec::new());
+                }
+                let keys: Vec<_> = keys.iter().map(String::as_str).collect();
+                Box::pin(cache.read_and_claim(read, &keys, |(fetched, _)| fetched.iter().any(Fetched::is_missing))).await
+            });
         }
         for positions in positions.chunks(size) {
-            let Some((fetched, reserved)) = replies.next().await else { return };
+            let Some(((fetched, reserved), leases)) = replies.next().await else { return };
             self.reserved = reserved;
+            let mut leases = leases.into_iter();
             for (&position, fetched) in positions.iter().zip(fetched) {
+                if let Some(lease) = leases.next().flatten() {
+                    self.report(position, Event::Claimed, Held::Lease(lease));
+                    continue;
+                }
                 let Some((key, stored)) = self.plain_hit(position, &fetched) else {
                     self.report_read(position, fetched);
                     continue;
@@ -668,16 +710,14 @@ impl<'a, 'n> Call<'a, 'n> {
     async fn claim(&mut self) {
         self.leave_claims_to_others();
         let (mut missing, mut others, mut known) = (Vec::new(), Vec::new(), HashSet::default());
-        let mut is_unread = false;
         for position in 0..self.entries.len() {
             let Some((_, key, action)) = self.at(position) else { break };
-            is_unread |= matches!(action, Action::ClaimUnread);
             match action {
-                Action::ClaimUnread | Action::ClaimMissing if self.rules.is_alone || known.insert(key) => {
+                Action::ClaimMissing if self.rules.is_alone || known.insert(key) => {
                     missing.push((position, key));
                 }
                 // Its key gets a vacancy earlier in the list.
-                Action::ClaimUnread | Action::ClaimMissing => self.report(position, Event::Busy, Held::Nothing),
+                Action::ClaimMissing => self.report(position, Event::Busy, Held::Nothing),
                 Action::Claim { .. } | Action::Replace(_) | Action::RemoveNotice(_) => {
                     others.push((position, key, action.clone()));
                 }
@@ -703,10 +743,6 @@ impl<'a, 'n> Call<'a, 'n> {
         for (position, changed) in others {
             let (event, held) = changed.unwrap_or_else(|error| (Event::Failed(error), Held::Nothing));
             self.report(position, event, held);
-        }
-        // At once, because the call may wait for long.
-        if is_unread && self.misses < self.entries.len() {
-            self.cache.inner.miss_streak.record(false);
         }
     }
 

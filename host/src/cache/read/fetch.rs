@@ -310,6 +310,10 @@ impl Fetched {
         if let ReadOutcome::TooLarge(_) = outcome { Self::NoRoom } else { Self::of(outcome.into_bytes()) }
     }
 
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Self::Missing)
+    }
+
     fn has_tags(&self) -> bool {
         self.tagged().is_some()
     }

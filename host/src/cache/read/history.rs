@@ -1,30 +1,33 @@
 //! What the last lookups of a handle tell the next ones. It saves requests.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU8, AtomicUsize};
+use std::sync::atomic::{AtomicU32, AtomicUsize};
 
-/// How many lookups in a row have to miss. At a hit rate of a half, a streak begins before one of 65,000 lookups.
-const LONG: u8 = 16;
+/// How many of the last 32 lookups have to miss. If each misses by chance, a handle that misses half of them is above this nineteen
+/// times out of twenty, and one that misses a fifth once out of fifty.
+const FREQUENT: u32 = 12;
 
-/// The number of lookups in a row that found nothing, and got the claims of all their entries, as after a start.
-///
-/// After a long streak, entries are claimed without a read, which saves a round trip. A claim of an entry that exists changes nothing,
-/// and the lookup goes on as usual. That costs two more round trips, so one lookup that finds anything ends the streak.
+/// One bit for each of the last lookups. It is set if the lookup has got the claim of a key that did not exist.
 #[derive(Debug, Default)]
-pub(in crate::cache) struct MissStreak(AtomicU8);
+pub(in crate::cache) struct RecentMisses(AtomicU32);
 
-impl MissStreak {
+impl RecentMisses {
     pub(super) fn record(&self, is_miss: bool) {
         let before = self.0.load(Relaxed);
-        let now = if is_miss { LONG.min(before + 1) } else { 0 };
+        let now = before << 1 | u32::from(is_miss);
         // Hits on all threads pass here, and a write would take the cache line from the others.
         if now != before {
             self.0.store(now, Relaxed);
         }
     }
 
-    pub(super) fn is_long(&self) -> bool {
-        self.0.load(Relaxed) >= LONG
+    pub(super) fn are_frequent(&self) -> bool {
+        self.0.load(Relaxed).count_ones() >= FREQUENT
+    }
+
+    /// For a store that has not answered a claim. It can still have hits.
+    pub(super) fn forget(&self) {
+        self.0.store(0, Relaxed);
     }
 }
 
@@ -57,14 +60,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn miss_streak_ends_with_one_hit_however_long_it_was() {
-        let streak = MissStreak::default();
-        for misses in 0..1_000 {
-            assert_eq!(streak.is_long(), misses >= LONG.into());
-            streak.record(true);
+    fn misses_are_frequent_if_every_second_lookup_misses_and_not_if_every_third() {
+        for (every, expected) in [(1, true), (2, true), (3, false), (10, false)] {
+            let misses = RecentMisses::default();
+            for lookup in 0..1_000 {
+                misses.record(lookup % every == 0);
+                assert!(lookup < 32 || misses.are_frequent() == expected, "every {every}, lookup {lookup}");
+            }
+            (0..21).for_each(|_| misses.record(false));
+            assert!(!misses.are_frequent());
         }
-        streak.record(false);
-        streak.record(true);
-        assert!(!streak.is_long());
     }
 }

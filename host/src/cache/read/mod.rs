@@ -1,5 +1,6 @@
 //! Reads entries. [`get`] and [`lookup`] have the calls, [`rules`] decides what each entry needs, and [`driver`] does that.
 
+mod claim_ahead;
 mod delivery;
 pub(super) mod driver;
 mod fetch;

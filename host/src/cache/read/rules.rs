@@ -74,9 +74,7 @@ pub(super) enum Event {
 /// What to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Claim the entry if the store has nothing under its key. After a streak of misses, this saves the read.
-    ClaimUnread,
-    /// Read the entry.
+    /// Read the entry. The first read of a lookup can come with its claim.
     Read,
     /// The same, after the store was too full to record a claim.
     ReadFromFull(Error),
@@ -137,11 +135,8 @@ pub(super) struct Progress {
 const MAX_REPLACEMENTS: u8 = 3;
 
 impl Progress {
-    /// `expects_miss`: whether the last lookups of the cache have all missed.
-    pub(super) fn new(rules: Rules, expects_miss: bool) -> Self {
-        // A claim waits while the server has paused writes, so a lookup with a deadline reads first.
-        let claims_first = expects_miss && matches!(rules.purpose, Purpose::Lookup(Wait::None | Wait::Forever));
-        Self::at(if claims_first { Action::ClaimUnread } else { Action::Read })
+    pub(super) fn new() -> Self {
+        Self::at(Action::Read)
     }
 
     /// For an entry that has no key in the store, because of `error`. Without a key, nobody can share its value.
@@ -194,7 +189,7 @@ impl Progress {
             }
 
             (A::Claim { .. }, E::Claimed) if !is_lookup => A::End(End::Compute),
-            (A::ClaimUnread | A::ClaimMissing | A::Claim { .. } | A::Replace(_) | A::Wait(_), E::Claimed) => A::Begin,
+            (A::Read | A::ClaimMissing | A::Claim { .. } | A::Replace(_) | A::Wait(_), E::Claimed) if is_lookup => A::Begin,
             (A::Begin | A::BeginHere { .. } | A::BeginUnshared, E::Ready) | (A::Wait(_) | A::WaitHere, E::Overdue) => {
                 A::End(End::Compute)
             }
@@ -204,8 +199,7 @@ impl Progress {
             // For a get, what it has read still counts as the answer.
             (A::Claim { stale: Some(stale), .. }, E::Changed) if !is_lookup => A::Decode(stale),
             (A::ClaimMissing | A::Claim { .. }, E::Busy) => rules.while_busy(),
-            // A store that refuses claims can still have hits, so the error of an unread claim is left to the read.
-            (A::ClaimUnread, E::Busy | E::Failed(_)) | (A::Claim { .. } | A::Replace(_) | A::Begin, E::Changed) => A::Read,
+            (A::Claim { .. } | A::Replace(_) | A::Begin, E::Changed) => A::Read,
             // The wait has ended before its deadline, so the next error of the store may begin another.
             (A::Wait(_), E::Changed) => {
                 self.has_retried = false;
@@ -270,6 +264,11 @@ impl Rules {
     /// The wait of a lookup; `None` for a get.
     pub(super) fn wait(self) -> Option<Wait> {
         if let Purpose::Lookup(wait) = self.purpose { Some(wait) } else { None }
+    }
+
+    /// A claim waits while the server has paused writes, so a lookup with a deadline reads first.
+    pub(super) fn may_claim_ahead(self) -> bool {
+        matches!(self.wait(), Some(Wait::None | Wait::Forever))
     }
 
     /// Only a caller that waits for ever needs a value in any case.

@@ -175,6 +175,12 @@ impl SharedReads {
         (&self.shards[usize::from(hash.to_le_bytes()[0])], hash)
     }
 
+    /// Whether a read of this key is probably under way.
+    pub(super) fn is_awaited(&self, key: &str) -> bool {
+        let (shard, hash) = self.shard_of(key);
+        shard.awaited.is(hash)
+    }
+
     #[cfg(test)]
     pub(in crate::cache) fn is_empty(&self) -> bool {
         self.shards.iter().all(|shard| lock(&shard.unsent).is_empty())

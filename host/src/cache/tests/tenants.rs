@@ -11,7 +11,7 @@ use crate::account::TenantQuotas;
 use crate::error::TenantClosed;
 use crate::stage::{MaybeReady, Serializer};
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
-use crate::store::{Claim, ClaimRequest, Millis};
+use crate::store::{Claim, ClaimRequest, Millis, Presence};
 
 fn platform() -> (Arc<UnreliableStore>, Caches) {
     let store = Arc::new(UnreliableStore::default());
@@ -99,7 +99,7 @@ async fn tenant_requests_take_turns_except_in_an_outage() {
         early: 0,
         seen: None,
         largest: None,
-        expects_missing: false,
+        presence: Presence::Any,
     };
     let (_, mut replies, _) = tokio::join!(reads(1), cache.inner.store.claim(&["other"], &request), reads(10));
     let failed = replies.remove(0);

@@ -190,6 +190,7 @@ impl Cache {
             replaces: WriteCondition::Anything,
             due: lifetime.due,
             kept: lifetime.kept,
+            if_current: Vec::new(),
         })
     }
 

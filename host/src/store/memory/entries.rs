@@ -10,8 +10,8 @@ use crate::clock::{Millis, after, micros, millis};
 use crate::envelope::ClaimMark::{Touched, Voided};
 use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Envelope, PayloadKind, Tag, TagState, has_no_value, tags};
 use crate::store::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, INVALIDATION_RETENTION, Replacement, StaleValue,
-    SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, WriteCondition,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, INVALIDATION_RETENTION, Presence, Replacement,
+    StaleValue, SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, WriteCondition,
 };
 
 /// All entries, and their clock.
@@ -82,7 +82,7 @@ impl Entries {
             }
             Replacement::NewExpiry { bytes, due, kept } => {
                 let entry = Entry { key: key.to_owned(), bytes: bytes.clone() };
-                self.fill(&FillRequest { entry, replaces: WriteCondition::Anything, due, kept }, now);
+                self.fill(&FillRequest { entry, replaces: WriteCondition::Anything, due, kept, if_current: Vec::new() }, now);
             }
         }
         Some(head.is_some_and(|head| head.claim.is_some()))
@@ -161,6 +161,9 @@ impl Entries {
             self.kept.insert(key, placeholder, Some(lease_ends), now);
             return ClaimOutcome::Yours { stale: None };
         };
+        if request.presence == Presence::OnlyMissing {
+            return ClaimOutcome::Exists;
+        }
         if request.largest.is_some_and(|largest| slot.value.len() > largest)
             && !EntryHeader::read(&slot.value).is_some_and(vacant)
             && request.seen.as_ref().is_none_or(|seen| !is_same(&slot.value, seen))

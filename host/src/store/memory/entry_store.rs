@@ -83,7 +83,7 @@ impl EntryStore for MemoryStore {
     fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
         Box::pin(async move {
             let fill = |request: &FillRequest| {
-                let filled = open(&self.entries).fill(request, Instant::now());
+                let filled = request.if_current.is_empty() && open(&self.entries).fill(request, Instant::now());
                 if filled {
                     self.watches.notify(&request.entry.key, &Notification::Doubt);
                 }

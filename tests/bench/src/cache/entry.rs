@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use bellwether::cache::{Cache, CacheSettings, Caches, Herd, StageChoice};
-use bellwether::store::{Claim, ClaimOutcome, ClaimRequest, Millis, StoreBuilder};
+use bellwether::store::{Claim, ClaimOutcome, ClaimRequest, Millis, Presence, StoreBuilder};
 use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 use tokio::time::sleep;
@@ -121,7 +121,7 @@ pub(super) async fn claims(url: &str, rounds: usize, report: &mut Report) -> any
                 early: 0,
                 seen,
                 largest: None,
-                expects_missing: false,
+                presence: Presence::Any,
             };
             let start = Instant::now();
             let standing = store.claim(&[entry], &bid).await.remove(0)?;

@@ -1,7 +1,7 @@
 //! Claims to compute an entry, as every store must handle them.
 
 use bellwether::envelope::{Claim, EntryHeader, Envelope, PayloadKind};
-use bellwether::store::{ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, WriteCondition};
+use bellwether::store::{ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, Presence, WriteCondition};
 
 use super::*;
 use crate::entry_calls::EntryCalls as _;
@@ -12,7 +12,7 @@ fn claim() -> Claim {
 
 /// A request to recompute an entry, if there is one.
 fn bid(lease: u64) -> ClaimRequest {
-    ClaimRequest { claim: claim(), lease: ms(lease), cold: false, early: 0, seen: None, largest: None, expects_missing: false }
+    ClaimRequest { claim: claim(), lease: ms(lease), cold: false, early: 0, seen: None, largest: None, presence: Presence::Any }
 }
 
 /// A request to compute an entry, even if there is none.
@@ -25,7 +25,7 @@ fn filling(key: &str, payload: &str, claim: Option<Claim>, due: u64, kept: u64) 
     let envelope = Envelope { created: 1, expires: Some(1), took: 5, ..Envelope::default() };
     let entry = entry(key, envelope.seal(payload.as_bytes()).unwrap());
     let replaces = claim.map_or(WriteCondition::Anything, WriteCondition::Claimed);
-    FillRequest { entry, replaces, due: Some(ms(due)), kept: Some(ms(kept)) }
+    FillRequest { entry, replaces, due: Some(ms(due)), kept: Some(ms(kept)), if_current: Vec::new() }
 }
 
 async fn fill(store: &Shared, filling: FillRequest) -> bool {
@@ -230,7 +230,13 @@ pub(crate) async fn fill_can_be_repeated(store: Shared, name: &str) {
     let plain = &format!("{name}-plain");
     yours(store.claim_one(plain, &holder).await.unwrap());
     let value = entry(plain, Envelope { created: 1, ..Envelope::default() }.seal(b"plain").unwrap());
-    let new = FillRequest { entry: value, replaces: WriteCondition::Claimed(holder.claim), due: None, kept: None };
+    let new = FillRequest {
+        entry: value,
+        replaces: WriteCondition::Claimed(holder.claim),
+        due: None,
+        kept: None,
+        if_current: Vec::new(),
+    };
     assert!(fill(&store, new.clone()).await);
     assert!(fill(&store, new).await);
     assert_eq!(payload(&store.get(plain).await.unwrap().unwrap()), "plain");
@@ -319,7 +325,7 @@ pub(crate) async fn failure_does_not_count_as_an_entry(store: Shared, name: &str
     yours(store.claim_one(name, &holder).await.unwrap());
     let failure = Envelope { holds: PayloadKind::Failure, created: 1, ..Envelope::default() }.seal(b"no luck").unwrap();
     let replaces = WriteCondition::Claimed(holder.claim);
-    let failed = FillRequest { entry: entry(name, failure), replaces, due: None, kept: Some(ms(LONG)) };
+    let failed = FillRequest { entry: entry(name, failure), replaces, due: None, kept: Some(ms(LONG)), if_current: Vec::new() };
     assert!(fill(&store, failed).await);
     assert!(!store.exists(name).await.unwrap());
     assert_eq!(store.ttl(name).await.unwrap(), Ttl::Absent);
@@ -395,4 +401,15 @@ pub(crate) async fn claim_leaves_out_an_entry_that_is_too_large(store: Shared, n
     // The caller has it already, so nothing has to be sent.
     let known = ClaimRequest { seen: store.get(name).await.unwrap(), ..within(10) };
     assert_eq!(hit(store.claim_one(name, &known).await.unwrap()).len(), 1_000);
+}
+
+pub(crate) async fn claim_of_only_missing_entries_leaves_others_alone(store: Shared, name: &str) {
+    let only_missing = || ClaimRequest { presence: Presence::OnlyMissing, ..cold(LONG) };
+    let (holder, stale) = (only_missing(), format!("{name}-stale"));
+    assert_eq!(store.claim_one(name, &holder).await, Ok(ClaimOutcome::Yours { stale: None }));
+    assert!(fill(&store, filling(&stale, "old", None, 1, LONG)).await);
+    until_due(&store, &stale).await;
+    assert_eq!(store.claim(&[name, &stale], &only_missing()).await, [Ok(ClaimOutcome::Exists), Ok(ClaimOutcome::Exists)]);
+    assert!(fill(&store, filling(name, "new", Some(holder.claim), LONG, LONG)).await);
+    yours(store.claim_one(&stale, &bid(LONG)).await.unwrap());
 }

@@ -177,6 +177,8 @@ every_store! {
     claims::many_entries_are_filled_in_one_call
     claims::entry_that_cannot_be_claimed_is_a_hit
     claims::claim_leaves_out_an_entry_that_is_too_large
+    claims::claim_of_only_missing_entries_leaves_others_alone
+    tags::fill_with_tags_needs_their_generations_and_prolongs_them
     tags::tag_generation_begins_once_and_ends_with_an_invalidation
     tags::invalidation_is_remembered
     tags::tag_generation_lasts_as_long_as_its_entries

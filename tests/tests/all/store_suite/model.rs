@@ -1,7 +1,7 @@
 //! Random sequences of claims and writes by several clients have the same results in a store as in a simple model.
 
 use bellwether::envelope::{Claim, Envelope, PayloadKind};
-use bellwether::store::{ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, WriteCondition};
+use bellwether::store::{ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, Presence, WriteCondition};
 
 use super::*;
 use crate::entry_calls::EntryCalls as _;
@@ -123,18 +123,19 @@ async fn run_on_store(store: &Shared, key: &str, op: &Op) -> Outcome {
         Op::Fill(value, due, replaces) => {
             // The value expired long ago, or does not expire during the test.
             let bytes = sealed(value, Some(if due { 1 } else { 1 << 42 }));
-            let filling = FillRequest { entry: entry(key, bytes), replaces, due: None, kept: Some(ms(LONG)) };
+            let filling =
+                FillRequest { entry: entry(key, bytes), replaces, due: None, kept: Some(ms(LONG)), if_current: Vec::new() };
             Outcome::Is(store.fill(&[filling]).await.remove(0).unwrap())
         }
         Op::Claim(claim, cold) => {
             let seen = store.get(key).await.unwrap().filter(|_| cold);
-            let bid = ClaimRequest { claim, lease: ms(LONG), cold, early: 0, seen, largest: None, expects_missing: false };
+            let bid = ClaimRequest { claim, lease: ms(LONG), cold, early: 0, seen, largest: None, presence: Presence::Any };
             match store.claim_one(key, &bid).await.unwrap() {
                 ClaimOutcome::Absent => Outcome::Absent,
                 ClaimOutcome::Hit(bytes) => Outcome::Hit(opened(&bytes).unwrap()),
                 ClaimOutcome::Yours { stale } => Outcome::Yours(stale.map(|stale| opened(&stale.bytes).unwrap())),
                 ClaimOutcome::Busy { .. } => Outcome::Busy,
-                ClaimOutcome::TooLarge(size) => panic!("{size} bytes are too many, although there is no limit"),
+                other @ (ClaimOutcome::TooLarge(_) | ClaimOutcome::Exists) => panic!("the request has not asked for {other:?}"),
             }
         }
         Op::Prolong(claim, serves) => {

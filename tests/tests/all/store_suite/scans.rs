@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bellwether::envelope::{Claim, Envelope, PayloadKind, has_no_value};
 use bellwether::store::browse::{Browse, HEAD, ScannedDetails, ScannedEntry};
-use bellwether::store::{ClaimOutcome, ClaimRequest, FillRequest, WriteCondition};
+use bellwether::store::{ClaimOutcome, ClaimRequest, FillRequest, Presence, WriteCondition};
 
 use super::*;
 use crate::entry_calls::EntryCalls as _;
@@ -61,7 +61,7 @@ pub(crate) async fn scan_recognises_placeholders_and_failures(store: Shared, nam
             early: 0,
             seen: None,
             largest: None,
-            expects_missing: false,
+            presence: Presence::Any,
         };
         assert_eq!(store.claim_one(key, &bid).await.unwrap(), ClaimOutcome::Yours { stale: None });
     }
@@ -71,6 +71,7 @@ pub(crate) async fn scan_recognises_placeholders_and_failures(store: Shared, nam
         replaces: WriteCondition::Anything,
         due: None,
         kept: Some(ms(LONG)),
+        if_current: Vec::new(),
     };
     assert_eq!(store.fill(&[filling]).await, [Ok(true)]);
 

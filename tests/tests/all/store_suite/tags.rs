@@ -3,7 +3,8 @@
 use bellwether::envelope::{Claim, Envelope, Generation, Tag, TagState};
 use bellwether::names::{is_tag, tag_key};
 use bellwether::store::{
-    ClaimOutcome, ClaimRequest, DiscardRequest, FillRequest, INVALIDATION_RETENTION, TagRequest, TagVersion, WriteCondition,
+    ClaimOutcome, ClaimRequest, DiscardRequest, FillRequest, INVALIDATION_RETENTION, Presence, TagRequest, TagVersion,
+    WriteCondition,
 };
 
 use super::*;
@@ -143,7 +144,7 @@ pub(crate) async fn entry_is_discarded_only_if_it_is_unchanged(store: Shared, na
         early: 0,
         seen: None,
         largest: None,
-        expects_missing: false,
+        presence: Presence::Any,
     };
     assert!(matches!(store.claim_one(name, &bid).await.unwrap(), ClaimOutcome::Yours { stale: Some(_) }));
     store.discard(DiscardRequest::of(name, &due.bytes)).await.unwrap();
@@ -163,6 +164,7 @@ pub(crate) async fn tagged_entry_is_claimed_and_filled_like_any_other(store: Sha
         replaces,
         due: Some(ms(due)),
         kept: Some(ms(LONG)),
+        if_current: Vec::new(),
     };
     assert!(filled(filling("old", WriteCondition::Anything, 1)).await);
     sleep(Duration::from_millis(5)).await;
@@ -174,7 +176,7 @@ pub(crate) async fn tagged_entry_is_claimed_and_filled_like_any_other(store: Sha
         early: 0,
         seen,
         largest: None,
-        expects_missing: false,
+        presence: Presence::Any,
     };
     let (mine, theirs) = (bid(seen.clone()), bid(seen.clone()));
     let ClaimOutcome::Yours { stale: Some(stale) } = store.claim_one(name, &mine).await.unwrap() else {
@@ -240,4 +242,29 @@ async fn invalidation_works_on_a_full_server() {
     assert!(matches!(store.tag(&[tagging("other", None)]).await, Err(Error::Limit(_))));
     assert!(store.invalidate("tag").await.unwrap());
     assert_eq!(store.get("tag").await.unwrap(), None);
+}
+
+pub(crate) async fn fill_with_tags_needs_their_generations_and_prolongs_them(store: Shared, name: &str) {
+    let keys = ["one", "other"].map(|tag| format!("{name}-{tag}"));
+    let mut if_current = Vec::new();
+    for key in &keys {
+        if_current.push((key.clone(), tag(&store, &tagging(key, Some(LONG))).await.generation));
+    }
+    let fill = async |payload, kept: Option<u64>| {
+        let (entry, if_current) = (tagged(name, payload, None), if_current.clone());
+        let request = FillRequest { entry, replaces: WriteCondition::Anything, due: None, kept: kept.map(ms), if_current };
+        store.fill(&[request]).await.remove(0).unwrap()
+    };
+    let has_all_keys = store.locate(name).has_all_keys;
+    assert_eq!(fill("first", Some(100 * LONG)).await, has_all_keys);
+    for key in keys.iter().filter(|_| has_all_keys) {
+        assert!(matches!(store.ttl(key).await, Ok(Ttl::Remaining(left)) if left > ms(100 * LONG).duration()));
+    }
+    assert_eq!(fill("second", None).await, has_all_keys);
+    assert_eq!(store.ttl(&keys[1]).await == Ok(Ttl::Persistent), has_all_keys);
+
+    let before = store.get(name).await.unwrap();
+    store.invalidate(&keys[1]).await.unwrap();
+    assert!(!fill("outdated", None).await);
+    assert_eq!(store.get(name).await.unwrap(), before);
 }

@@ -194,10 +194,9 @@ impl Call<'_, '_> {
         let (in_process, keys) = (&self.cache.inner.ongoing.in_process, self.keys);
         let is_new = !self.entries.iter().any(|entry| matches!(entry.held, Held::Lease(_) | Held::Vacancy(_)));
         let is_taken = |key: &String| in_process.is_claim_taken_in_turns(key, is_new);
-        let is_open =
-            |entry: &Entry<'_>| matches!(entry.progress.action(), Action::ClaimUnread | Action::ClaimMissing | Action::Wait(_));
+        let is_open = |entry: &Entry<'_>| matches!(entry.progress.action(), Action::ClaimMissing | Action::Wait(_));
         if self.entries.iter().zip(keys).any(|(entry, key)| is_open(entry) && is_taken(key)) {
-            for position in self.positions(|action| matches!(action, Action::ClaimUnread | Action::ClaimMissing)) {
+            for position in self.positions(|action| matches!(action, Action::ClaimMissing)) {
                 if is_new || keys.get(position).is_some_and(is_taken) {
                     self.report(position, Event::Busy, Held::Nothing);
                 }

@@ -78,8 +78,8 @@ fn any_rules() -> impl Strategy<Value = Rules> {
 }
 
 /// Each step: the action, the event, and the next action.
-fn steps(rules: Rules, expects_miss: bool, events: Vec<Event>) -> Vec<(Action, Event, Action)> {
-    let mut progress = Progress::new(rules, expects_miss);
+fn steps(rules: Rules, events: Vec<Event>) -> Vec<(Action, Event, Action)> {
+    let mut progress = Progress::new();
     let step = |event: Event| {
         let before = progress.action().clone();
         progress.step(rules, KEY, event.clone());
@@ -95,9 +95,9 @@ fn healthy_answer(action: &Action, stored: Option<&Bytes>) -> Option<Event> {
             stored.map_or(Event::Missing, |stored| Event::Read(stored.clone(), Freshness::Fresh))
         }
         Action::RemoveNotice(_) | Action::UseOldCopy { .. } => Event::Missing,
-        Action::ClaimUnread | Action::ClaimMissing if stored.is_some() => Event::Busy,
+        Action::ClaimMissing if stored.is_some() => Event::Busy,
         Action::Claim { .. } | Action::Wait(_) => stored.cloned().map_or(Event::Claimed, Event::Served),
-        Action::ClaimUnread | Action::ClaimMissing | Action::Replace(_) => Event::Claimed,
+        Action::ClaimMissing | Action::Replace(_) => Event::Claimed,
         Action::Decode(_) | Action::UseShared(_) | Action::Begin | Action::BeginHere { .. } | Action::BeginUnshared => {
             Event::Ready
         }
@@ -110,17 +110,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn entry_keeps_its_result(rules in any_rules(), expects_miss: bool, events in any_events()) {
-        for (before, _, after) in steps(rules, expects_miss, events) {
+    fn entry_keeps_its_result(rules in any_rules(), events in any_events()) {
+        for (before, _, after) in steps(rules, events) {
             prop_assert!(!matches!(before, Action::End(_)) || before == after);
         }
     }
 
     #[test]
-    fn entry_ends_soon_once_the_store_is_healthy(rules in any_rules(), expects_miss: bool, exists: bool, events in any_events()) {
+    fn entry_ends_soon_once_the_store_is_healthy(rules in any_rules(), exists: bool, events in any_events()) {
         let stored = exists.then(value);
         for count in 0..events.len().min(20) {
-            let mut progress = Progress::new(rules, expects_miss);
+            let mut progress = Progress::new();
             events[..count].iter().for_each(|event| progress.step(rules, KEY, event.clone()));
             for _ in 0..4 {
                 if let Some(answer) = healthy_answer(progress.action(), stored.as_ref()) {
@@ -133,9 +133,9 @@ proptest! {
 
     #[test]
     fn get_neither_waits_nor_changes_more_than_a_claim(
-        rules in rules_of(&[Purpose::Get, Purpose::JoinedGet]), expects_miss: bool, events in any_events(),
+        rules in rules_of(&[Purpose::Get, Purpose::JoinedGet]), events in any_events(),
     ) {
-        for (before, _, after) in steps(rules, expects_miss, events) {
+        for (before, _, after) in steps(rules, events) {
             for action in [before, after] {
                 let is_allowed = match action {
                     Action::Read | Action::Decode(_) | Action::End(End::Hit | End::Miss | End::Busy | End::Error(_)) => true,
@@ -150,9 +150,9 @@ proptest! {
     }
 
     #[test]
-    fn lookup_waits_and_does_without_the_store_only_as_its_wait_allows(rules in any_rules(), expects_miss: bool, events in any_events()) {
-        for (before, _, after) in steps(rules, expects_miss, events) {
-            prop_assert!(before != Action::ClaimUnread || (expects_miss && rules.wait() != Some(BOUNDED)));
+    fn lookup_waits_and_does_without_the_store_only_as_its_wait_allows(rules in any_rules(), events in any_events()) {
+        prop_assert!(!rules.may_claim_ahead() || rules.wait().is_some_and(|wait| wait != BOUNDED));
+        for (_, _, after) in steps(rules, events) {
             match after {
                 Action::Wait(_) => prop_assert!(matches!(rules.wait(), Some(Wait::UpTo(_) | Wait::Forever))),
                 Action::BeginUnshared => prop_assert_eq!(rules.wait(), Some(Wait::Forever)),
@@ -166,17 +166,17 @@ proptest! {
 
     #[test]
     fn lookup_without_a_deadline_fails_only_by_its_own_mistake(
-        rules in rules_of(&[Purpose::Lookup(Wait::Forever)]), expects_miss: bool, events in any_events(),
+        rules in rules_of(&[Purpose::Lookup(Wait::Forever)]), events in any_events(),
     ) {
         let rules = Rules { computes_without_store: true, replaces_unreadable: true, ..rules };
-        for (_, _, after) in steps(rules, expects_miss, events) {
+        for (_, _, after) in steps(rules, events) {
             prop_assert!(!matches!(&after, Action::End(End::Error(error)) if *error != mistake()) && after != Action::End(End::Miss));
         }
     }
 
     #[test]
-    fn vacancy_in_the_store_follows_a_claim(rules in any_rules(), expects_miss: bool, events in any_events()) {
-        for (before, event, after) in steps(rules, expects_miss, events) {
+    fn vacancy_in_the_store_follows_a_claim(rules in any_rules(), events in any_events()) {
+        for (before, event, after) in steps(rules, events) {
             prop_assert!(after != Action::Begin || before == after || event == Event::Claimed);
         }
     }
@@ -185,7 +185,7 @@ proptest! {
     fn stale_value_is_served_if_the_store_cannot_record_its_claim(rules in any_rules(), error in select(vec![away(), full()])) {
         prop_assume!(rules.purpose != Purpose::JoinedGet);
         let events = vec![Event::Read(value(), Freshness::Due { early: 0 }), Event::Failed(error)];
-        prop_assert_eq!(steps(rules, false, events).pop().unwrap().2, Action::Decode(value()));
+        prop_assert_eq!(steps(rules, events).pop().unwrap().2, Action::Decode(value()));
     }
 
     #[test]
@@ -195,7 +195,7 @@ proptest! {
         };
         let at_fault = faults.iter().take_while(|is_replaceable| **is_replaceable).count();
         let expected = if rules.wait().is_some() && rules.replaces_unreadable { at_fault.min(MAX_REPLACEMENTS.into()) } else { 0 };
-        let steps = steps(rules, false, faults.into_iter().flat_map(round).collect());
+        let steps = steps(rules, faults.into_iter().flat_map(round).collect());
         prop_assert_eq!(steps.iter().filter(|(_, _, after)| matches!(after, Action::Replace(_))).count(), expected);
     }
 }
@@ -204,7 +204,7 @@ proptest! {
 fn error_after_a_wait_that_ended_early_begins_another_wait() {
     let purpose = Purpose::Lookup(BOUNDED);
     let rules = Rules { purpose, is_alone: false, is_retry: false, computes_without_store: true, replaces_unreadable: true };
-    let mut progress = Progress::new(rules, false);
+    let mut progress = Progress::new();
     for event in [Event::Failed(away()), Event::Missing, Event::Changed, Event::Failed(away()), Event::Missing] {
         progress.step(rules, KEY, event);
     }

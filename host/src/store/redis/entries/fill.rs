@@ -7,7 +7,7 @@ use redis::Value;
 
 use crate::error::Error;
 use crate::store::redis::RedisStore;
-use crate::store::redis::connection::request_error::{RequestError, integer};
+use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::scripts::entry_script::EntryScript;
 use crate::store::redis::scripts::request::Request;
 use crate::store::{FillRequest, WriteCondition};
@@ -20,7 +20,10 @@ impl RedisStore {
     pub(super) async fn fill_all(&self, fills: &[FillRequest]) -> Vec<Result<bool, Error>> {
         let publish = self.waiter().publish;
         if let [fill] = fills {
-            return vec![self.number(Request::Entry(EntryScript::Fill(fill, publish))).await.map(|filled| filled != 0)];
+            let reply = self.executor.call(&Request::Entry(EntryScript::Fill(fill, publish))).await;
+            return vec![
+                self.has_written(reply, !fill.if_current.is_empty()).map_err(|fault| self.error(fault, &fill.entry.key)),
+            ];
         }
         // Boxed, so that a single fill does not reserve room for this future.
         Box::pin(self.fill_several(fills, publish)).await
@@ -31,15 +34,16 @@ impl RedisStore {
         let open = fills.iter().zip(&replies).filter(|(_, reply)| reply.is_none());
         let requests: Vec<_> = open.map(|(fill, _)| Request::Entry(EntryScript::Fill(fill, publish))).collect();
         let answers = self.executor.call_all(requests.into_iter()).await;
-        for (reply, answer) in replies.iter_mut().filter(|reply| reply.is_none()).zip(answers) {
-            *reply = Some(answer.and_then(|answer| integer(&answer)).map(|filled| filled != 0));
+        for ((fill, reply), answer) in fills.iter().zip(&mut replies).filter(|(_, reply)| reply.is_none()).zip(answers) {
+            *reply = Some(self.has_written(answer, !fill.if_current.is_empty()));
         }
         let results = fills.iter().zip(replies);
         results.map(|(fill, reply)| reply.unwrap_or(Ok(false)).map_err(|fault| self.error(fault, &fill.entry.key))).collect()
     }
 
     fn can_group(&self, fills: &[FillRequest]) -> bool {
-        self.has_all_keys() && fills.iter().all(|fill| matches!(fill.replaces, WriteCondition::Claimed(_)))
+        self.has_all_keys()
+            && fills.iter().all(|fill| matches!(fill.replaces, WriteCondition::Claimed(_)) && fill.if_current.is_empty())
     }
 
     /// `None` for a value that needs a script of its own, which tells why it is not stored, or that it is.

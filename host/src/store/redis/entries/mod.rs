@@ -18,8 +18,8 @@ use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
 use crate::store::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Counter, DiscardRequest, Entry, EntryStore, FillRequest,
-    IncrementRequest, InvalidationListener, ReadLimit, ReadOutcome, Reply, SwapRequest, TagRequest, TagVersion, TakeRequest,
-    TouchOutcome, TouchRequest, Tracking, Ttl, Watch,
+    IncrementRequest, InvalidationListener, Presence, ReadLimit, ReadOutcome, Reply, SwapRequest, TagRequest, TagVersion,
+    TakeRequest, TouchOutcome, TouchRequest, Tracking, Ttl, Watch,
 };
 
 mod browse;
@@ -86,7 +86,7 @@ impl EntryStore for RedisStore {
     }
 
     fn claim<'a>(&'a self, keys: &'a [&'a str], request: &'a ClaimRequest) -> BoxFuture<'a, Vec<Result<ClaimOutcome, Error>>> {
-        if let ([key], false) = (keys, request.expects_missing) {
+        if let ([key], Presence::Any) = (keys, request.presence) {
             return Box::pin(async move {
                 let reply = self.executor.call(&Request::Entry(EntryScript::Claim(key, request))).await;
                 vec![reply.and_then(|reply| entry_script::claim_outcome(reply, request)).map_err(|fault| self.error(fault, key))]
@@ -94,18 +94,20 @@ impl EntryStore for RedisStore {
         }
         async move {
             let placeholder = entry_script::placeholder(request.cold.then_some(request.claim));
-            let placed = if request.cold && request.expects_missing {
+            let placed = if request.cold && request.presence != Presence::Any {
                 self.executor.call_all(keys.iter().map(|key| Request::SetNew(key, &placeholder, request.lease))).await
             } else {
                 vec![Ok(Value::Nil); keys.len()]
             };
             // The script tells what is there. That can be this very placeholder, if the first reply was lost.
-            let taken = keys.iter().zip(&placed).filter(|(_, placed)| matches!(placed, Ok(Value::Nil)));
+            let asks = request.presence != Presence::OnlyMissing;
+            let taken = keys.iter().zip(&placed).filter(|(_, placed)| asks && matches!(placed, Ok(Value::Nil)));
             let scripts: Vec<_> = taken.map(|(key, _)| Request::Entry(EntryScript::Claim(key, request))).collect();
             let mut replies = self.executor.call_all(scripts.into_iter()).await.into_iter();
             let outcomes = keys.iter().zip(placed).map(|(key, placed)| {
                 let outcome = placed.and_then(|placed| match placed {
                     Value::Okay => Ok(ClaimOutcome::Yours { stale: None }),
+                    Value::Nil if !asks => Ok(ClaimOutcome::Exists),
                     Value::Nil => entry_script::claim_outcome(replies.next().unwrap_or(Ok(Value::Nil))?, request),
                     other => Err(unexpected_reply("OK or nil", &other)),
                 });
@@ -277,14 +279,14 @@ impl RedisStore {
         self.executor.call(&Request::Entry(script)).await.map_err(|fault| self.write_error(fault, script.key()))
     }
 
-    /// Whether a script has written. A server may refuse one that has a condition, because of its two keys.
+    /// Whether a script has written. A server may refuse one that has a condition, because of its further keys.
     fn has_written(&self, reply: Result<Value, RequestError>, has_condition: bool) -> Result<bool, RequestError> {
         match reply {
             Err(fault) if has_condition && fault.code() == "CROSSSLOT" => {
                 self.has_shards.store(true, Ordering::Relaxed);
                 Ok(false)
             }
-            // The user can have the two keys through different selectors.
+            // The user can have the keys through different selectors.
             Err(fault) if has_condition && fault.code() == "NOPERM" => Ok(false),
             reply => Ok(integer(&reply?)? != 0),
         }

@@ -20,7 +20,7 @@ use crate::store::{
 pub(crate) enum EntryScript<'a> {
     /// See `entry_claim.lua`.
     Claim(&'a str, &'a ClaimRequest),
-    /// See `entry_fill.lua`.
+    /// See `entry_fill.lua` and `entry_fill_tagged.lua`.
     Fill(&'a FillRequest, &'static str),
     /// See `entry_fill_many.lua`. Each value has a claim.
     FillMany(&'a [FillRequest], &'static str),
@@ -49,13 +49,14 @@ pub(crate) enum EntryScript<'a> {
 }
 
 impl<'a> EntryScript<'a> {
-    /// Whether it compares a second key with a token or a generation before it begins.
+    /// Whether it compares further keys with a token or with generations before it begins.
     pub(crate) fn has_condition(self) -> bool {
-        matches!(
-            self,
-            Self::Discard(DiscardRequest { unless_current: Some(_), .. }, _)
-                | Self::Swap(SwapRequest { if_held: Some(_), .. }, _)
-        )
+        match self {
+            Self::Discard(discard, _) => discard.unless_current.is_some(),
+            Self::Swap(swap, _) => swap.if_held.is_some(),
+            Self::Fill(fill, _) => !fill.if_current.is_empty(),
+            _ => false,
+        }
     }
 
     pub(crate) fn key(self) -> &'a str {
@@ -80,6 +81,7 @@ impl<'a> EntryScript<'a> {
     pub(crate) fn script(self) -> &'static Script {
         match self {
             Self::Claim(..) => &super::ENTRY_CLAIM,
+            Self::Fill(..) if self.has_condition() => &super::ENTRY_FILL_TAGGED,
             Self::Fill(..) => &super::ENTRY_FILL,
             Self::FillMany(..) => &super::ENTRY_FILL_MANY,
             Self::Renew(_) => &super::ENTRY_RENEW,
@@ -103,14 +105,14 @@ impl<'a> EntryScript<'a> {
     }
 
     pub(crate) fn command(self) -> Cmd {
-        let payload = match self {
-            Self::Fill(fill, _) => fill.entry.bytes.len(),
+        let (payload, tags) = match self {
+            Self::Fill(fill, _) => (fill.entry.bytes.len(), fill.if_current.len()),
             Self::FillMany(fills, publish) => return fill_many(fills, publish),
-            Self::Swap(swap, ..) => swap.written_bytes() + swap.seen.map_or(0, Bytes::len),
-            _ => 0,
+            Self::Swap(swap, ..) => (swap.written_bytes() + swap.seen.map_or(0, Bytes::len), 0),
+            _ => (0, 0),
         };
         let mut command = Cmd::with_capacity(12, 192 + self.key().len() + payload);
-        command.arg("EVALSHA").arg(self.script().digest()).arg(self.script().keys).arg(self.key());
+        command.arg("EVALSHA").arg(self.script().digest()).arg(self.script().keys + tags).arg(self.key());
         match self {
             Self::Claim(_, ClaimRequest { claim, lease, cold, early, seen, largest, .. }) => {
                 command.arg(&claim.to_bytes()).arg(lease.millis());
@@ -119,7 +121,11 @@ impl<'a> EntryScript<'a> {
                 command.arg(*early).arg(identity.as_ref().map_or(&[][..], |identity| &identity[..]));
                 number_or_none(&mut command, largest.map(|size| size as u64));
             }
-            Self::Fill(FillRequest { entry, replaces, due, kept }, publish) => {
+            Self::Fill(FillRequest { entry, replaces, due, kept, if_current }, publish) => {
+                if !if_current.is_empty() {
+                    let (keys, generations): (Vec<_>, Vec<_>) = if_current.iter().map(|(key, of)| (key, of.to_bytes())).unzip();
+                    command.arg(keys).arg(generations.as_flattened());
+                }
                 let claim = replaces.claim().map(Claim::to_bytes);
                 command.arg(claim.as_ref().map_or(&[][..], |claim| &claim[..])).arg(&entry.bytes[..]);
                 command.arg(publish);

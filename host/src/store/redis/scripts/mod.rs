@@ -84,6 +84,7 @@ script!(SHARED_RENEW_KEY, "shared_renew.lua" after "clock.lua" "fence.lua" "queu
 
 script!(ENTRY_CLAIM, "entry_claim.lua" after "clock.lua" "entry.lua", 1);
 script!(ENTRY_FILL, "entry_fill.lua" after "entry_fill_fast.lua" "clock.lua" "entry.lua", 1);
+script!(ENTRY_FILL_TAGGED, "entry_fill_tagged.lua" after "tag.lua" with "entry_fill_fast.lua" "clock.lua" "entry.lua" "entry_fill.lua", 1);
 script!(ENTRY_FILL_MANY, "entry_fill_many.lua" after "clock.lua" "entry.lua", 1);
 script!(ENTRY_RENEW, "entry_renew.lua" after "clock.lua" "entry.lua", 1);
 script!(ENTRY_ABANDON, "entry_abandon.lua" after "clock.lua" "entry.lua", 1);

@@ -4,19 +4,16 @@
 -- Returns the generation, and how many microseconds ago the tag was invalidated, or -1.
 local key, fresh, kept = KEYS[1], ARGV[1], tonumber(ARGV[2])
 local generation, invalidated = tag(key)
-local left = redis.call('PTTL', key)
 if generation == NONE then
   generation = fresh
   local state = fresh .. struct.pack('<I8', invalidated)
   if kept then
-    -- Longer than needed, so that not every entry has to extend it.
-    redis.call('SET', key, state, 'PX', string.format('%.0f', math.max(2 * kept, left)))
+    -- Longer than needed, as in keep_tag.
+    redis.call('SET', key, state, 'PX', string.format('%.0f', math.max(2 * kept, redis.call('PTTL', key))))
   else
     redis.call('SET', key, state)
   end
-elseif left >= 0 and not kept then
-  redis.call('PERSIST', key)
-elseif left >= 0 and left < kept then
-  redis.call('PEXPIRE', key, string.format('%.0f', 2 * kept))
+else
+  keep_tag(key, kept)
 end
 return {generation, invalidated > 0 and math.max(0, micros() - invalidated) or -1}

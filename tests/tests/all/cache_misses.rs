@@ -1,4 +1,4 @@
-//! A cache whose lookups all miss claims its entries without reading them. That changes no result.
+//! A cache whose lookups miss often sends its claims right behind its reads. That changes no result.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
@@ -7,8 +7,8 @@ use anyhow::Result;
 use bellwether::cache::{Found, Herd};
 use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches, Prefix};
-use bellwether_tests::Server;
 use bellwether_tests::commands::Counting;
+use bellwether_tests::{Proxy, Server};
 use futures_util::future::join_all;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -40,31 +40,55 @@ async fn missing(cache: &Cache) -> Result<&Cache> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn miss_streak_saves_the_reads_until_an_entry_is_found() -> Result<()> {
+async fn frequent_misses_take_two_round_trips_and_their_hits_one() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let cache = process(&server.url()).await?;
+    let proxy = Proxy::start(server.port())?;
+    let cache = process(&proxy.url()).await?;
+    let tagged = cache.with_tags(["news"])?;
     cache.set("hit", &1, None).await?;
-    missing(&cache).await?;
-    let mut counting = Counting::on(&server)?;
-    for _ in 0..50 {
-        missing(&cache).await?;
+    missing(&tagged).await?;
+    proxy.delay(Duration::from_millis(10));
+    // The fewest of several calls, because new scripts, checks of the server and a busy machine can only add to the count.
+    let mut fewest = [usize::MAX; 4];
+    for _ in 0..8 {
+        for (kind, fewest) in fewest.iter_mut().enumerate() {
+            let before = proxy.round_trips();
+            match kind {
+                0 => assert_eq!(cache.get_or_insert_with("hit", || async { 2 }).await?, 1),
+                1 => assert_eq!(cache.get_or_insert_with(new_key(), || async { 2 }).await?, 2),
+                2 => assert_eq!(tagged.get_or_insert_with(new_key(), || async { 2 }).await?, 2),
+                _ => assert_eq!(cache.get_or_insert_many_with([new_key(), "hit".into()], |_| async { vec![2] }).await?, [2, 1]),
+            }
+            *fewest = (*fewest).min(proxy.round_trips() - before);
+        }
     }
-    cache.get_or_insert_many_with([new_key(), new_key()], |_| async { vec![0, 0] }).await?;
-    assert_eq!(counting.so_far()?.of("get"), 0);
-    assert_eq!(cache.get_or_insert_with("hit", || async { 2 }).await?, 1);
-
-    let mut counting = Counting::on(&server)?;
-    assert_eq!(cache.get_or_insert_with("hit", || async { 2 }).await?, 1);
-    let counts = counting.so_far()?;
-    assert_eq!((counts.of("get"), counts.of("set"), counts.of("evalsha")), (1, 0, 0));
+    assert_eq!(fewest, [1, 2, 2, 2]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn miss_streak_finds_every_kind_of_entry() -> Result<()> {
+async fn frequent_misses_end_with_hits_which_then_send_only_get() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let cache = process(&server.url()).await?;
+    cache.set("hit", &1, None).await?;
+    missing(&cache).await?;
+    for most_claims in [21, 0] {
+        let mut counting = Counting::on(&server)?;
+        for _ in 0..21 {
+            assert_eq!(cache.get_or_insert_with("hit", || async { 2 }).await?, 1);
+        }
+        let counts = counting.so_far()?;
+        // On a busy machine, a late reply ends the claims earlier.
+        assert!(counts.of("get") == 21 && counts.of("set") <= most_claims && (counts.of("set") > 0) == (most_claims > 0));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn frequent_misses_find_every_kind_of_entry() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
     for url in ["memory:".to_owned(), server.url(), CLUSTER.url()] {
-        let caches = Caches::new(StoreBuilder::new(url).open().await?).with_prefix(Prefix::new("miss-streak:")?);
+        let caches = Caches::new(StoreBuilder::new(url).open().await?).with_prefix(Prefix::new("frequent-misses:")?);
         let (cache, other) = (open(&caches)?, open(&caches)?);
         other.set("hit", &1, None).await?;
         other.set("due", &1, Some(Duration::from_millis(1))).await?;
@@ -88,7 +112,7 @@ async fn miss_streak_finds_every_kind_of_entry() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn miss_streak_lets_a_herd_compute_once() -> Result<()> {
+async fn frequent_misses_let_a_herd_compute_once() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
     let (one, other) = (process(&server.url()).await?, process(&server.url()).await?);
     for _ in 0..20 {
@@ -102,9 +126,12 @@ async fn miss_streak_lets_a_herd_compute_once() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn miss_streak_gets_hits_from_a_store_that_takes_no_writes() -> Result<()> {
+async fn frequent_misses_get_hits_from_a_store_that_takes_no_writes() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let mut refusals = vec![[&["CONFIG", "SET", "maxmemory", "1"][..], &["CONFIG", "SET", "maxmemory", "0"]]];
+    let mut refusals = vec![
+        [&["CONFIG", "SET", "maxmemory", "1"][..], &["CONFIG", "SET", "maxmemory", "0"]],
+        [&["CONFIG", "SET", "min-replicas-to-write", "1"], &["CONFIG", "SET", "min-replicas-to-write", "0"]],
+    ];
     if server.version()? >= (6, 2) {
         refusals.push([&["CLIENT", "PAUSE", "60000", "WRITE"], &["CLIENT", "UNPAUSE"]]);
     }
@@ -113,7 +140,10 @@ async fn miss_streak_gets_hits_from_a_store_that_takes_no_writes() -> Result<()>
         single.set("hit", &1, None).await?;
         let (single, batch) = (missing(&single).await?, missing(&batch).await?);
         server.command::<()>(refuse)?;
-        assert_eq!(single.get_or_insert_with("hit", || async { 2 }).await?, 1, "{refuse:?}");
+        // A later read can be behind the first one's claim.
+        for _ in 0..3 {
+            assert_eq!(single.get_or_insert_with("hit", || async { 2 }).await?, 1, "{refuse:?}");
+        }
         assert_eq!(batch.get_or_insert_many_with(["hit", "missing"], |_| async { vec![2] }).await?, [1, 2], "{refuse:?}");
         server.command::<()>(accept)?;
     }
