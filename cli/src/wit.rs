@@ -27,7 +27,7 @@ pub(crate) struct Options {
 }
 
 /// The version of the packages.
-pub(crate) const VERSION: &str = "1.3.0";
+pub(crate) const VERSION: &str = "1.4.0";
 
 macro_rules! contents {
     ($($file:literal),*) => { &[$(($file, include_str!(concat!("../wit/", $file)))),*] };

@@ -108,7 +108,7 @@ fn guest(functions: &str) -> Vec<u8> {
             (core instance $i (instantiate $m))
             (func $run (result (result)) (canon lift (core func $i "run")))
             (instance (export "wasi:cli/run@0.2.6") (export "run" (func $run)))
-            (instance (export "bellwether:core/compressor@1.3.0") (export "compress" (func $run)))
+            (instance (export "bellwether:core/compressor@1.4.0") (export "compress" (func $run)))
         )"#
     );
     wat::parse_str(text).unwrap()

@@ -113,7 +113,7 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
         }
     }
     if *language == Language::C {
-        let files = c_bindings::generate(&folder.join("wit"), kind.world());
+        let files = c_bindings::generate(&folder.join("wit"), kind.world(*language));
         for (path, contents) in files.map_err(|why| Failure::system("cannot generate the bindings", &why))? {
             new.write(&format!("bindings/{path}"), contents)?;
         }
@@ -171,8 +171,8 @@ impl Template {
             ("{{crates}}\n", templates::text(&format!("crates/{}.toml", name_of(kind))).to_owned()),
             ("{{workspace}}\n", (if layout.is_member() { "" } else { templates::text("crates/own-workspace.toml") }).to_owned()),
             ("{{logic}}", kind.logic().to_owned()),
-            ("{{world}}", kind.world().to_owned()),
-            ("{{world_snake}}", kind.world().replace('-', "_")),
+            ("{{world}}", kind.world(language).to_owned()),
+            ("{{world_snake}}", kind.world(language).replace('-', "_")),
             // What the engine of JavaScript would otherwise import, and a stage may not.
             ("{{disable}}", (if kind.is_stage() { "--disable http " } else { "" }).to_owned() + "--disable fetch-event"),
             // The tools for JavaScript warn of older versions. Those for Python have a part of the same interface in an older one.
@@ -192,11 +192,12 @@ impl Kind {
     }
 
     /// The world of the WIT that such a component has, in other languages than Rust.
-    fn world(self) -> &'static str {
+    fn world(self, language: Language) -> &'static str {
         match self {
             Self::Guest => "program",
             Self::Plugin => "plugin",
             Self::Http => "handler",
+            Self::Serializer if language == Language::TypeScript => "serializer-stage-with-json",
             Self::Serializer => "serializer-stage",
             Self::Compressor => "compressor-stage-with-settings",
             Self::Identity => "identity-stage",

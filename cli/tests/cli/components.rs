@@ -26,7 +26,7 @@ fn inspect_describes_a_guest_and_a_stage() {
     let stage = bellwether_tests::component("example-lz4").unwrap();
     let (status, info) = inspect(&stage);
     assert_eq!((status, &info["kind"], &info["stages"]), (0, &json!("stage"), &json!(["compressor"])));
-    assert_eq!((&info["language"], &info["contracts"]), (&json!("Rust"), &json!(["bellwether:core@1.3.0"])));
+    assert_eq!((&info["language"], &info["contracts"]), (&json!("Rust"), &json!(["bellwether:core@1.4.0"])));
 
     let (status, info) = inspect(&bellwether_tests::component("test-probe").unwrap());
     assert_eq!((status, &info["kind"], &info["asynchronous"]), (0, &json!("guest"), &json!(true)));
@@ -161,7 +161,7 @@ fn compile_keeps_the_code_cache_within_its_size() {
 #[test]
 fn proposal_loads_only_with_the_setting_that_its_error_names() {
     let wide = "(core module (func (result i64 i64) (i64.mul_wide_u (i64.const 2) (i64.const 3))))";
-    let (directory, stage) = (tempfile::tempdir().unwrap(), "bellwether:core/serializer@1.3.0");
+    let (directory, stage) = (tempfile::tempdir().unwrap(), "bellwether:core/serializer@1.4.0");
     let config = directory.path().join("bellwether.toml");
     for (setting, other, part) in [("maps", "wide_arithmetic", "(type (map string u8))"), ("wide_arithmetic", "maps", wide)] {
         for export in ["my:shop/plugin", stage] {

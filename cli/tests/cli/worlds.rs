@@ -54,7 +54,7 @@ fn world_shows_what_a_plugin_lacks() {
 #[test]
 fn world_is_read_as_people_save_it() {
     let world =
-        "\u{feff}package my:shop@1.0.0;\r\nworld shop {\r\n  include bellwether:sync/imports@1.3.0;\r\n  export sales;\r\n}\r\n";
+        "\u{feff}package my:shop@1.0.0;\r\nworld shop {\r\n  include bellwether:sync/imports@1.4.0;\r\n  export sales;\r\n}\r\n";
     let files = folder(&[
         ("my wit/shop.wit", world.as_bytes()),
         ("my wit/._shop.wit", b"\0\x05"),
@@ -71,7 +71,7 @@ fn world_is_read_as_people_save_it() {
         assert!(read(source).contains(stub), "{}", read(source));
         assert!(read("README.md").contains("bellwether dev 'sales.sell()'") && !read("README.md").contains("{{"));
         assert_eq!(read("wit/deps/my-shop-1.0.0/shop.wit"), world.trim_start_matches('\u{feff}'));
-        assert!(read("wit/deps/bellwether-sync-1.3.0/lock.wit").contains("@1.3.0"));
+        assert!(read("wit/deps/bellwether-sync-1.4.0/lock.wit").contains("@1.4.0"));
         // The project's own copy is complete.
         let checked = run_in(&files.path().join(language), &["check", &built("example-tickets"), "--world", "wit"]);
         assert!(checked.stdout.contains("It lacks the export `my:shop/sales@1.0.0`"), "{checked:?}");
@@ -83,7 +83,7 @@ fn world_can_be_a_binary_package() {
     let mut resolve = wit_bindgen_core::wit_parser::Resolve::default();
     resolve.push_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/wit/sync")).unwrap();
     resolve.push_source("money.wit", "package my:money; interface types { type cents = u32; }").unwrap();
-    let uses = "import bellwether:sync/lock@1.3.0; use my:money/types.{cents}; export";
+    let uses = "import bellwether:sync/lock@1.4.0; use my:money/types.{cents}; export";
     let package = resolve.push_source("shop.wit", &SHOP.replace("export", uses).replace("u32", "cents")).unwrap();
     let binary = wit_component::encode(&resolve, package, false).unwrap();
     let (files, plugin) =
@@ -106,11 +106,11 @@ fn world_can_be_a_binary_package() {
 
 #[test]
 fn world_of_any_name_gets_locks_and_caches() {
-    let world = "package local:plugin; world %stream { use bellwether:sync/types@1.3.0.{error}; export sell: func() -> result<_, error>; }";
+    let world = "package local:plugin; world %stream { use bellwether:sync/types@1.4.0.{error}; export sell: func() -> result<_, error>; }";
     let files = folder(&[("shop.wit", world.as_bytes())]);
     run_in(&files, &["new", "plugin", "app", "--language", "python", "--world", "shop.wit"]).ok();
     let own = fs::read_to_string(files.path().join("app/wit/plugin.wit")).unwrap();
-    assert!(own.contains("include local:plugin/%stream;\n    include bellwether:sync/imports@1.3.0;"), "{own}");
+    assert!(own.contains("include local:plugin/%stream;\n    include bellwether:sync/imports@1.4.0;"), "{own}");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn world_of_any_contract_1_is_read_as_the_current_one() {
             let mut resolve = wit_bindgen_core::wit_parser::Resolve::default();
             resolve.push_dir(files.path().join(project).join("wit")).unwrap();
             let contracts = resolve.package_names.keys().filter(|name| name.namespace == "bellwether");
-            assert_eq!(contracts.map(ToString::to_string).collect::<Vec<_>>(), ["bellwether:sync@1.3.0"], "{path}");
+            assert_eq!(contracts.map(ToString::to_string).collect::<Vec<_>>(), ["bellwether:sync@1.4.0"], "{path}");
         }
     }
 }
@@ -151,7 +151,7 @@ fn world_of_a_contract_before_1_is_refused_with_the_remedy() {
     ]);
     for path in ["alone", "with-copy"] {
         let refusal = run_in(&files, &["new", "plugin", "app", "--world", path]).failed(2);
-        assert!(refusal.contains("uses bellwether:sync@0.2.1") && refusal.contains("name version 1.3.0"), "{refusal}");
+        assert!(refusal.contains("uses bellwether:sync@0.2.1") && refusal.contains("name version 1.4.0"), "{refusal}");
     }
 }
 

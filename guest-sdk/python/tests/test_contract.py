@@ -40,7 +40,7 @@ def build(folder):
         ("include bellwether:sync/imports@1.2.0;", ["1.2.0"], "1.2.0"),
         ("import bellwether:sync/lock@0.2.1;", ["0.2.1"], "0.2.1"),
         ("include bellwether:sync/imports@1.0.0;", [], "1.0.0"),
-        ("include bellwether:sync/imports@1.3.0;", ["1.1.0"], "1.1.0"),
+        ("include bellwether:sync/imports@1.4.0;", ["1.1.0"], "1.1.0"),
     ],
 )
 def test_earlier_contract_fails_the_build_and_the_tests(tmp_path, line, files, named):
@@ -53,8 +53,8 @@ def test_earlier_contract_fails_the_build_and_the_tests(tmp_path, line, files, n
 @pytest.mark.parametrize(
     ("line", "files"),
     [
-        ("include bellwether:sync/imports@1.3.0; // was bellwether:sync/imports@1.2.0", []),
-        ("include bellwether:sync/imports@1.3.0;", ["1.2.0", "1.3.0"]),
+        ("include bellwether:sync/imports@1.4.0; // was bellwether:sync/imports@1.2.0", []),
+        ("include bellwether:sync/imports@1.4.0;", ["1.2.0", "1.4.0"]),
         ("include bellwether:sync/imports@1.10.0;", ["1.10.0"]),
         ("", ["0.2.1"]),
     ],
@@ -68,7 +68,7 @@ def test_earlier_contract_that_nothing_imports_is_accepted(tmp_path, line, files
 @pytest.mark.parametrize(("interface", "function"), [("cache", "require-held:"), ("lock", "available:")])
 def test_earlier_bindings_fail_a_build_by_componentize_py_alone(tmp_path, interface, function):
     """That tool imports the SDK during the build."""
-    file = project(tmp_path, f"import bellwether:sync/{interface}@1.3.0;") / f"wit/deps/sync/{interface}.wit"
+    file = project(tmp_path, f"import bellwether:sync/{interface}@1.4.0;") / f"wit/deps/sync/{interface}.wit"
     file.write_text(file.read_text("utf-8").replace(function, "other:"), "utf-8")
     _wit.write_bindings(tmp_path, "guest", tmp_path / "bindings", adds_http=False)
     command = [sys.executable, "-B", Path(__file__).with_name("as_in_a_build.py"), tmp_path / "bindings"]

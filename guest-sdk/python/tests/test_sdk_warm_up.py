@@ -30,7 +30,7 @@ def body_in_a_component(function):
 def write_working_bindings(project, imports):
     """Outside a build, componentize-py writes only stubs."""
     shutil.copytree(ROOT / "wit/sync", project / "wit/deps/sync")
-    lines = "".join(f"import bellwether:sync/{name}@1.3.0;" for name in imports.split())
+    lines = "".join(f"import bellwether:sync/{name}@1.4.0;" for name in imports.split())
     (project / "wit/world.wit").write_text(f"package a:b; world guest {{ {lines} export run: func(); }}")
     write_bindings(project, "guest", project / "bindings", adds_http=False)
     for file in project.glob("bindings/wit_world/imports/*.py"):

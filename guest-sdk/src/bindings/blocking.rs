@@ -2,7 +2,7 @@
 // Options used:
 //   * skip: ["[method]cache.take", "[method]guard.lost"]
 //   * runtime_path: "::wit_bindgen::rt"
-//   * with "bellwether:sync/types@1.3.0" = "crate::bindings::guest::bellwether::core::types"
+//   * with "bellwether:sync/types@1.4.0" = "crate::bindings::guest::bellwether::core::types"
 #[allow(unfulfilled_lint_expectations, unused_imports)]
 use crate::bindings::guest::bellwether::core::types as __with_name0;
 #[rustfmt::skip]
@@ -124,7 +124,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")] unsafe
+                        #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")] unsafe
                         extern "C" { #[link_name = "[resource-drop]extension"] fn
                         drop(arg0 : i32,); }
                     }
@@ -194,7 +194,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")] unsafe
+                        #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")] unsafe
                         extern "C" { #[link_name = "[resource-drop]lock"] fn drop(arg0 :
                         i32,); }
                     }
@@ -229,7 +229,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")] unsafe
+                        #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")] unsafe
                         extern "C" { #[link_name = "[resource-drop]guard"] fn drop(arg0 :
                         i32,); }
                     }
@@ -505,7 +505,7 @@ pub mod bellwether {
                         };
                         let ptr13 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[static]lock.open"] fn
                             wit_import14(arg0 : * mut u8, arg1 : * mut u8,); }
                         }
@@ -593,7 +593,7 @@ pub mod bellwether {
                         };
                         let ptr2 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]lock.acquire"] fn
                             wit_import3(arg0 : i32, arg1 : i32, arg2 : i64, arg3 : * mut
                             u8,); }
@@ -686,7 +686,7 @@ pub mod bellwether {
                         );
                         let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]lock.available"]
                             fn wit_import1(arg0 : i32, arg1 : * mut u8,); }
                         }
@@ -773,7 +773,7 @@ pub mod bellwether {
                         let len0 = vec0.len();
                         let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]lock.adopt"] fn
                             wit_import2(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3 :
                             * mut u8,); }
@@ -842,7 +842,7 @@ pub mod bellwether {
                 pub fn fence(&self) -> u64 {
                     unsafe {
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]guard.fence"] fn
                             wit_import0(arg0 : i32,) -> i64; }
                         }
@@ -873,7 +873,7 @@ pub mod bellwether {
                         );
                         let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]guard.extend"] fn
                             wit_import1(arg0 : i32, arg1 : i64, arg2 : * mut u8,); }
                         }
@@ -947,7 +947,7 @@ pub mod bellwether {
                         );
                         let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]guard.renew"] fn
                             wit_import1(arg0 : i32, arg1 : * mut u8,); }
                         }
@@ -1025,7 +1025,7 @@ pub mod bellwether {
                         );
                         let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]guard.remaining"]
                             fn wit_import1(arg0 : i32, arg1 : * mut u8,); }
                         }
@@ -1110,7 +1110,7 @@ pub mod bellwether {
                         );
                         let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]guard.release"] fn
                             wit_import1(arg0 : i32, arg1 : * mut u8,); }
                         }
@@ -1184,7 +1184,7 @@ pub mod bellwether {
                         );
                         let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]guard.hand-over"]
                             fn wit_import1(arg0 : i32, arg1 : * mut u8,); }
                         }
@@ -1366,7 +1366,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]extension"] fn
                         drop(arg0 : i32,); }
                     }
@@ -1679,7 +1679,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]vacancy"] fn
                         drop(arg0 : i32,); }
                     }
@@ -1822,7 +1822,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]revision"] fn
                         drop(arg0 : i32,); }
                     }
@@ -2013,7 +2013,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]cache"] fn
                         drop(arg0 : i32,); }
                     }
@@ -2111,7 +2111,7 @@ pub mod bellwether {
                         };
                         let ptr8 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[static]vacancy.fill"] fn
                             wit_import9(arg0 : * mut u8, arg1 : usize, arg2 : i32, arg3 :
                             i64, arg4 : * mut u8, arg5 : usize, arg6 : i32, arg7 : i32,
@@ -2285,7 +2285,7 @@ pub mod bellwether {
                         };
                         let ptr2 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]vacancy.fail"] fn
                             wit_import3(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3 :
                             i32, arg4 : i64, arg5 : * mut u8,); }
@@ -2473,7 +2473,7 @@ pub mod bellwether {
                         };
                         let ptr7 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]revision.commit"]
                             fn wit_import8(arg0 : i32, arg1 : i32, arg2 :
                             ::core::mem::MaybeUninit::< u64 >, arg3 : usize, arg4 : i32,
@@ -2588,7 +2588,7 @@ pub mod bellwether {
                 pub fn require_held(&self, guard: &Guard) -> () {
                     unsafe {
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name =
                             "[method]revision.require-held"] fn wit_import0(arg0 : i32,
                             arg1 : i32,); }
@@ -2795,7 +2795,7 @@ pub mod bellwether {
                         };
                         let ptr9 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[static]cache.open"] fn
                             wit_import10(arg0 : * mut u8, arg1 : * mut u8,); }
                         }
@@ -2862,12 +2862,32 @@ pub mod bellwether {
                 pub fn value_form(&self) -> ValueForm {
                     unsafe {
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.value-form"]
                             fn wit_import0(arg0 : i32,) -> i32; }
                         }
                         let ret = wit_import0((self).handle() as i32);
                         ValueForm::_lift(ret as u8)
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Lets values travel as JSON too, for a language that is faster with that. It applies to this resource, and to its later vacancies and
+                /// revisions. Such a value is the byte 0x1e, with which no CBOR begins, and then a JSON text in UTF-8. The host converts it, so the
+                /// store has the same bytes as after CBOR with the shortest heads and floats. Content stays CBOR. Does not access the store.
+                ///
+                /// The guest has to accept both formats. It gets JSON only for arrays and maps that JavaScript parses without a change. `revise` and
+                /// `commit` give JSON only if JavaScript would also write the same again. `unreadable` takes the checksum of either format.
+                #[allow(async_fn_in_trait)]
+                pub fn use_json(&self) -> () {
+                    unsafe {
+                        ::wit_bindgen::rt::extern_wasm! {
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
+                            unsafe extern "C" { #[link_name = "[method]cache.use-json"]
+                            fn wit_import0(arg0 : i32,); }
+                        }
+                        wit_import0((self).handle() as i32);
                     }
                 }
             }
@@ -2941,7 +2961,7 @@ pub mod bellwether {
                         };
                         let ptr6 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.get"] fn
                             wit_import7(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3 :
                             i32, arg4 : * mut u8, arg5 : usize, arg6 : i32, arg7 : i32,
@@ -3210,7 +3230,7 @@ pub mod bellwether {
                         };
                         let ptr11 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.lookup"] fn
                             wit_import12(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3
                             : i32, arg4 : * mut u8, arg5 : usize, arg6 : i32, arg7 : i64,
@@ -3461,7 +3481,7 @@ pub mod bellwether {
                         };
                         let ptr11 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.set"] fn
                             wit_import12(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3
                             : i32, arg4 : * mut u8, arg5 : usize, arg6 : i32, arg7 : i64,
@@ -3613,7 +3633,7 @@ pub mod bellwether {
                         };
                         let ptr6 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.ttl"] fn
                             wit_import7(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3 :
                             i32, arg4 : * mut u8, arg5 : usize, arg6 : i32, arg7 : i32,
@@ -3771,7 +3791,7 @@ pub mod bellwether {
                         };
                         let ptr6 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.delete"] fn
                             wit_import7(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3 :
                             i32, arg4 : * mut u8, arg5 : usize, arg6 : i32, arg7 : i32,
@@ -3865,7 +3885,7 @@ pub mod bellwether {
                         let len0 = vec0.len();
                         let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name =
                             "[method]cache.delete-pattern"] fn wit_import2(arg0 : i32,
                             arg1 : * mut u8, arg2 : usize, arg3 : * mut u8,); }
@@ -3940,7 +3960,7 @@ pub mod bellwether {
                         );
                         let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.clear"] fn
                             wit_import1(arg0 : i32, arg1 : * mut u8,); }
                         }
@@ -4022,7 +4042,7 @@ pub mod bellwether {
                         let len0 = vec0.len();
                         let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name =
                             "[method]cache.invalidate-tag"] fn wit_import2(arg0 : i32,
                             arg1 : * mut u8, arg2 : usize, arg3 : * mut u8,); }
@@ -4127,7 +4147,7 @@ pub mod bellwether {
                         };
                         let ptr5 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.revise"] fn
                             wit_import6(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3 :
                             i32, arg4 : * mut u8, arg5 : usize, arg6 : i32, arg7 : i32,
@@ -4323,7 +4343,7 @@ pub mod bellwether {
                         };
                         let ptr10 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.apply"] fn
                             wit_import11(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3
                             : i32, arg4 : ::core::mem::MaybeUninit::< u64 >, arg5 :
@@ -4468,7 +4488,7 @@ pub mod bellwether {
                         };
                         let ptr6 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:sync/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:sync/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.limit"] fn
                             wit_import7(arg0 : i32, arg1 : * mut u8, arg2 : usize, arg3 :
                             i32, arg4 : i32, arg5 : i32, arg6 : i32, arg7 : i64, arg8 :
@@ -4754,20 +4774,20 @@ mod _rt {
 #[cfg_attr(
     target_family = "wasm",
     unsafe(
-        link_section = "component-type:wit-bindgen:0.64.1:bellwether:sync@1.3.0:imports:encoded world"
+        link_section = "component-type:wit-bindgen:0.64.1:bellwether:sync@1.4.0:imports:encoded world"
     )
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3832] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xfa\x1c\x01A\x02\x01\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3871] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa1\x1d\x01A\x02\x01\
 A\x0c\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:sync/type\
-s@1.3.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.4.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -4787,8 +4807,8 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01@\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01@\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01@\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:sync/lock@1.3.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
-\x05guard\x01B\x8f\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
+\x01.\x03\0\x1abellwether:sync/lock@1.4.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
+\x05guard\x01B\x91\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
 \x02\x01\x06\x04\0\x04cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\
 \x02\x03\x02\x01\x03\x04\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05erro\
 r\x03\0\x08\x02\x03\x02\x01\x07\x04\0\x05guard\x03\0\x0a\x01q\x03\x07default\0\0\
@@ -4828,30 +4848,31 @@ tions7\0\xd5\0\x04\0\x17[method]revision.commit\x01V\x01h\x0b\x01@\x02\x04self\x
 \0\x05guard\xd7\0\x01\0\x04\0\x1d[method]revision.require-held\x01X\x01iJ\x01j\x01\
 \xd9\0\x01\x09\x01@\x02\x04names\x07options\x17\0\xda\0\x04\0\x12[static]cache.o\
 pen\x01[\x01hJ\x01@\x01\x04self\xdc\0\0'\x04\0\x18[method]cache.value-form\x01]\x01\
-j\x01+\x01\x09\x01p\xde\0\x01j\x01\xdf\0\x01\x09\x01@\x03\x04self\xdc\0\x04keys\x1b\
-\x07options\x1a\0\xe0\0\x04\0\x11[method]cache.get\x01a\x01p3\x01j\x01\xe2\0\x01\
-\x09\x01@\x03\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe3\0\x04\0\x14[method]\
-cache.lookup\x01d\x01o\x02s\x03\x01p\xe5\0\x01p\x7f\x01j\x01\xe7\0\x01\x09\x01@\x03\
-\x04self\xdc\0\x07entries\xe6\0\x07options!\0\xe8\0\x04\0\x11[method]cache.set\x01\
-i\x01p)\x01j\x01\xea\0\x01\x09\x01@\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xeb\
-\0\x04\0\x11[method]cache.ttl\x01l\x01j\x01w\x01\x09\x01@\x03\x04self\xdc\0\x04k\
-eys\x1b\x07options%\0\xed\0\x04\0\x14[method]cache.delete\x01n\x01@\x02\x04self\xdc\
-\0\x07patterns\0\xed\0\x04\0\x1c[method]cache.delete-pattern\x01o\x01@\x01\x04se\
-lf\xdc\0\0\xed\0\x04\0\x13[method]cache.clear\x01p\x01j\x01\x7f\x01\x09\x01@\x02\
-\x04self\xdc\0\x03tags\0\xf1\0\x04\0\x1c[method]cache.invalidate-tag\x01r\x01i:\x01\
-o\x02\x18\xf3\0\x01j\x01\xf4\0\x01\x09\x01@\x03\x04self\xdc\0\x03keys\x07options\
-%\0\xf5\0\x04\0\x14[method]cache.revise\x01v\x01j\x01\xc1\0\x01\x09\x01@\x04\x04\
-self\xdc\0\x03keys\x04costy\x07options?\0\xf7\0\x04\0\x12[method]cache.take\x01x\
-\x01j\x01\xc5\0\x01\x09\x01@\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07opt\
-ions!\0\xf9\0\x04\0\x13[method]cache.apply\x01z\x01j\x01\xc9\0\x01\x09\x01@\x04\x04\
-self\xdc\0\x03keys\x06action\xc7\0\x07options?\0\xfb\0\x04\0\x13[method]cache.li\
-mit\x01|\x03\0\x1bbellwether:sync/cache@1.3.0\x05\x08\x04\0\x1dbellwether:sync/i\
-mports@1.3.0\x04\0\x0b\x0d\x01\0\x07imports\x03\0\0\0G\x09producers\x01\x0cproce\
-ssed-by\x02\x0dwit-component\x070.264.0\x10wit-bindgen-rust\x060.64.1";
+@\x01\x04self\xdc\0\x01\0\x04\0\x16[method]cache.use-json\x01^\x01j\x01+\x01\x09\
+\x01p\xdf\0\x01j\x01\xe0\0\x01\x09\x01@\x03\x04self\xdc\0\x04keys\x1b\x07options\
+\x1a\0\xe1\0\x04\0\x11[method]cache.get\x01b\x01p3\x01j\x01\xe3\0\x01\x09\x01@\x03\
+\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe4\0\x04\0\x14[method]cache.lookup\x01\
+e\x01o\x02s\x03\x01p\xe6\0\x01p\x7f\x01j\x01\xe8\0\x01\x09\x01@\x03\x04self\xdc\0\
+\x07entries\xe7\0\x07options!\0\xe9\0\x04\0\x11[method]cache.set\x01j\x01p)\x01j\
+\x01\xeb\0\x01\x09\x01@\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xec\0\x04\0\x11\
+[method]cache.ttl\x01m\x01j\x01w\x01\x09\x01@\x03\x04self\xdc\0\x04keys\x1b\x07o\
+ptions%\0\xee\0\x04\0\x14[method]cache.delete\x01o\x01@\x02\x04self\xdc\0\x07pat\
+terns\0\xee\0\x04\0\x1c[method]cache.delete-pattern\x01p\x01@\x01\x04self\xdc\0\0\
+\xee\0\x04\0\x13[method]cache.clear\x01q\x01j\x01\x7f\x01\x09\x01@\x02\x04self\xdc\
+\0\x03tags\0\xf2\0\x04\0\x1c[method]cache.invalidate-tag\x01s\x01i:\x01o\x02\x18\
+\xf4\0\x01j\x01\xf5\0\x01\x09\x01@\x03\x04self\xdc\0\x03keys\x07options%\0\xf6\0\
+\x04\0\x14[method]cache.revise\x01w\x01j\x01\xc1\0\x01\x09\x01@\x04\x04self\xdc\0\
+\x03keys\x04costy\x07options?\0\xf8\0\x04\0\x12[method]cache.take\x01y\x01j\x01\xc5\
+\0\x01\x09\x01@\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07options!\0\xfa\0\
+\x04\0\x13[method]cache.apply\x01{\x01j\x01\xc9\0\x01\x09\x01@\x04\x04self\xdc\0\
+\x03keys\x06action\xc7\0\x07options?\0\xfc\0\x04\0\x13[method]cache.limit\x01}\x03\
+\0\x1bbellwether:sync/cache@1.4.0\x05\x08\x04\0\x1dbellwether:sync/imports@1.4.0\
+\x04\0\x0b\x0d\x01\0\x07imports\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0d\
+wit-component\x070.264.0\x10wit-bindgen-rust\x060.64.1";
 #[cfg(not(target_family = "wasm"))]
 const _: () = {
     #[unsafe(
-        export_name = "__wit_bindgen_world_bellwetherX3AsyncX401X2E3X2E0X2Fimports"
+        export_name = "__wit_bindgen_world_bellwetherX3AsyncX401X2E4X2E0X2Fimports"
     )]
     unsafe extern "C" fn __wit_bindgen_world(len: *mut usize) -> *const u8 {
         if !len.is_null() {

@@ -211,39 +211,39 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[macro_export]
-                macro_rules! __export_bellwether_core_compressor_1_3_0_cabi {
+                macro_rules! __export_bellwether_core_compressor_1_4_0_cabi {
                     ($ty:ident with_types_in $($path_to_types:tt)*) => {
                         const _ : () = { #[cfg_attr(target_family = "wasm", unsafe
-                        (export_name = "bellwether:core/compressor@1.3.0#compress"))]
+                        (export_name = "bellwether:core/compressor@1.4.0#compress"))]
                         #[cfg_attr(not(target_family = "wasm"), unsafe (export_name =
-                        "bellwetherX3AcoreX2FcompressorX401X2E3X2E0X23compress"))] unsafe
+                        "bellwetherX3AcoreX2FcompressorX401X2E4X2E0X23compress"))] unsafe
                         extern "C" fn export_compress(arg0 : * mut u8, arg1 : usize,) ->
                         * mut u8 { unsafe { $($path_to_types)*::
                         _export_compress_cabi::<$ty > (arg0, arg1) } }
                         #[cfg_attr(target_family = "wasm", unsafe (export_name =
-                        "cabi_post_bellwether:core/compressor@1.3.0#compress"))]
+                        "cabi_post_bellwether:core/compressor@1.4.0#compress"))]
                         #[cfg_attr(not(target_family = "wasm"), unsafe (export_name =
-                        "cabi_post_bellwetherX3AcoreX2FcompressorX401X2E3X2E0X23compress"))]
+                        "cabi_post_bellwetherX3AcoreX2FcompressorX401X2E4X2E0X23compress"))]
                         unsafe extern "C" fn _post_return_compress(arg0 : * mut u8,) {
                         unsafe { $($path_to_types)*:: __post_return_compress::<$ty >
                         (arg0) } } #[cfg_attr(target_family = "wasm", unsafe (export_name
-                        = "bellwether:core/compressor@1.3.0#decompress"))]
+                        = "bellwether:core/compressor@1.4.0#decompress"))]
                         #[cfg_attr(not(target_family = "wasm"), unsafe (export_name =
-                        "bellwetherX3AcoreX2FcompressorX401X2E3X2E0X23decompress"))]
+                        "bellwetherX3AcoreX2FcompressorX401X2E4X2E0X23decompress"))]
                         unsafe extern "C" fn export_decompress(arg0 : * mut u8, arg1 :
                         usize, arg2 : i64,) -> * mut u8 { unsafe { $($path_to_types)*::
                         _export_decompress_cabi::<$ty > (arg0, arg1, arg2) } }
                         #[cfg_attr(target_family = "wasm", unsafe (export_name =
-                        "cabi_post_bellwether:core/compressor@1.3.0#decompress"))]
+                        "cabi_post_bellwether:core/compressor@1.4.0#decompress"))]
                         #[cfg_attr(not(target_family = "wasm"), unsafe (export_name =
-                        "cabi_post_bellwetherX3AcoreX2FcompressorX401X2E3X2E0X23decompress"))]
+                        "cabi_post_bellwetherX3AcoreX2FcompressorX401X2E4X2E0X23decompress"))]
                         unsafe extern "C" fn _post_return_decompress(arg0 : * mut u8,) {
                         unsafe { $($path_to_types)*:: __post_return_decompress::<$ty >
                         (arg0) } } };
                     };
                 }
                 #[doc(hidden)]
-                pub use __export_bellwether_core_compressor_1_3_0_cabi;
+                pub use __export_bellwether_core_compressor_1_4_0_cabi;
                 #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
                 #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
                 struct _RetArea(
@@ -305,23 +305,23 @@ macro_rules! __export_compressor_stage_impl {
     };
     ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
         $($path_to_types_root)*::
-        exports::bellwether::core::compressor::__export_bellwether_core_compressor_1_3_0_cabi!($ty
+        exports::bellwether::core::compressor::__export_bellwether_core_compressor_1_4_0_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::bellwether::core::compressor);
         const _ : () = { #[rustfmt::skip] #[cfg_attr(target_family = "wasm", unsafe
         (link_section =
-        "component-type:wit-bindgen:0.64.1:bellwether:core@1.3.0:compressor-stage:imports and exports"))]
+        "component-type:wit-bindgen:0.64.1:bellwether:core@1.4.0:compressor-stage:imports and exports"))]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
         __WIT_BINDGEN_COMPONENT_TYPE : [u8; 304] = *
         b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa9\x01\x01A\x02\x01\
 A\x02\x01B\x08\x01p}\x01k\0\x01j\x01\x01\x01s\x01@\x01\x05bytes\0\0\x02\x04\0\x08\
 compress\x01\x03\x01j\x01\0\x01s\x01@\x02\x05bytes\0\x08max-sizew\0\x04\x04\0\x0a\
-decompress\x01\x05\x04\0\x20bellwether:core/compressor@1.3.0\x05\0\x04\0&bellwet\
-her:core/compressor-stage@1.3.0\x04\0\x0b\x16\x01\0\x10compressor-stage\x03\0\0\0\
+decompress\x01\x05\x04\0\x20bellwether:core/compressor@1.4.0\x05\0\x04\0&bellwet\
+her:core/compressor-stage@1.4.0\x04\0\x0b\x16\x01\0\x10compressor-stage\x03\0\0\0\
 G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.264.0\x10wit-bindge\
 n-rust\x060.64.1";
         #[cfg(not(target_family = "wasm"))] const _ : () = { #[unsafe (export_name =
-        "__wit_bindgen_world_bellwetherX3AcoreX401X2E3X2E0X2Fcompressor_stage")] unsafe
+        "__wit_bindgen_world_bellwetherX3AcoreX401X2E4X2E0X2Fcompressor_stage")] unsafe
         extern "C" fn __wit_bindgen_world(len : * mut usize) -> * const u8 { if ! len
         .is_null() { unsafe { * len = __WIT_BINDGEN_COMPONENT_TYPE.len(); } }
         __WIT_BINDGEN_COMPONENT_TYPE.as_ptr() } }; };
@@ -333,21 +333,21 @@ pub use __export_compressor_stage_impl as export_compressor_stage;
 #[cfg_attr(
     target_family = "wasm",
     unsafe(
-        link_section = "component-type:wit-bindgen:0.64.1:bellwether:core@1.3.0:compressor-stage-with-all-of-its-exports-removed:encoded world"
+        link_section = "component-type:wit-bindgen:0.64.1:bellwether:core@1.4.0:compressor-stage-with-all-of-its-exports-removed:encoded world"
     )
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
 pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 247] = *b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07Q\x01A\x02\x01A\0\x04\
-\0Fbellwether:core/compressor-stage-with-all-of-its-exports-removed@1.3.0\x04\0\x0b\
+\0Fbellwether:core/compressor-stage-with-all-of-its-exports-removed@1.4.0\x04\0\x0b\
 6\x01\00compressor-stage-with-all-of-its-exports-removed\x03\0\0\0G\x09producers\
 \x01\x0cprocessed-by\x02\x0dwit-component\x070.264.0\x10wit-bindgen-rust\x060.64\
 .1";
 #[cfg(not(target_family = "wasm"))]
 const _: () = {
     #[unsafe(
-        export_name = "__wit_bindgen_world_bellwetherX3AcoreX401X2E3X2E0X2Fcompressor_stage_with_all_of_its_exports_removed"
+        export_name = "__wit_bindgen_world_bellwetherX3AcoreX401X2E4X2E0X2Fcompressor_stage_with_all_of_its_exports_removed"
     )]
     unsafe extern "C" fn __wit_bindgen_world(len: *mut usize) -> *const u8 {
         if !len.is_null() {

@@ -17,7 +17,8 @@ pub mod bellwether {
             use super::super::super::_rt;
             /// A duration in whole milliseconds.
             pub type Milliseconds = u64;
-            /// Exactly one CBOR data item (RFC 8949): the format in which guest, host and serializer exchange values. Other bytes are `invalid`.
+            /// Exactly one CBOR data item (RFC 8949): the format in which guest, host and serializer exchange values. Other bytes are `invalid`,
+            /// except for JSON after a `use-json`.
             pub type Cbor = _rt::Vec<u8>;
             /// How long a call may wait for the holder of a lock, or for the computation of a value.
             #[derive(Clone, Copy)]
@@ -272,7 +273,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:core/lock@1.3.0")] unsafe
+                        #[link(wasm_import_module = "bellwether:core/lock@1.4.0")] unsafe
                         extern "C" { #[link_name = "[resource-drop]extension"] fn
                         drop(arg0 : i32,); }
                     }
@@ -342,7 +343,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:core/lock@1.3.0")] unsafe
+                        #[link(wasm_import_module = "bellwether:core/lock@1.4.0")] unsafe
                         extern "C" { #[link_name = "[resource-drop]lock"] fn drop(arg0 :
                         i32,); }
                     }
@@ -377,7 +378,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:core/lock@1.3.0")] unsafe
+                        #[link(wasm_import_module = "bellwether:core/lock@1.4.0")] unsafe
                         extern "C" { #[link_name = "[resource-drop]guard"] fn drop(arg0 :
                         i32,); }
                     }
@@ -653,7 +654,7 @@ pub mod bellwether {
                         };
                         let ptr13 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[static]lock.open"] fn
                             wit_import14(arg0 : * mut u8, arg1 : * mut u8,); }
                         }
@@ -754,7 +755,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]lock.acquire"] fn call(arg0 : i32,
                                     arg1 : i32, arg2 : i64, arg3 : * mut u8,) -> i32; }
@@ -917,7 +918,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]lock.available"] fn call(arg0 : i32,
                                     arg1 : * mut u8,) -> i32; }
@@ -1050,7 +1051,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]lock.adopt"] fn call(arg0 : i32, arg1
                                     : * mut u8, arg2 : usize, arg3 : * mut u8,) -> i32; }
@@ -1167,7 +1168,7 @@ pub mod bellwether {
                 pub fn fence(&self) -> u64 {
                     unsafe {
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]guard.fence"] fn
                             wit_import0(arg0 : i32,) -> i64; }
                         }
@@ -1214,7 +1215,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]guard.extend"] fn call(arg0 : i32,
                                     arg1 : i64, arg2 : * mut u8,) -> i32; }
@@ -1339,7 +1340,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]guard.renew"] fn call(arg0 : i32, arg1
                                     : * mut u8,) -> i32; }
@@ -1470,7 +1471,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]guard.remaining"] fn call(arg0 : i32,
                                     arg1 : * mut u8,) -> i32; }
@@ -1604,7 +1605,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]guard.lost"] fn call(arg0 : i32, arg1
                                     : * mut u8,) -> i32; }
@@ -1727,7 +1728,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]guard.release"] fn call(arg0 : i32,
                                     arg1 : * mut u8,) -> i32; }
@@ -1852,7 +1853,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/lock@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/lock@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]guard.hand-over"] fn call(arg0 : i32,
                                     arg1 : * mut u8,) -> i32; }
@@ -2067,7 +2068,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]extension"] fn
                         drop(arg0 : i32,); }
                     }
@@ -2380,7 +2381,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]vacancy"] fn
                         drop(arg0 : i32,); }
                     }
@@ -2523,7 +2524,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]revision"] fn
                         drop(arg0 : i32,); }
                     }
@@ -2714,7 +2715,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     ::wit_bindgen::rt::extern_wasm! {
-                        #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                         unsafe extern "C" { #[link_name = "[resource-drop]cache"] fn
                         drop(arg0 : i32,); }
                     }
@@ -2771,7 +2772,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][static]vacancy.fill"] fn call(arg0 : * mut
                                     u8, arg1 : * mut u8,) -> i32; }
@@ -3191,7 +3192,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]vacancy.fail"] fn call(arg0 : * mut
                                     u8, arg1 : * mut u8,) -> i32; }
@@ -3405,7 +3406,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]revision.commit"] fn call(arg0 : * mut
                                     u8, arg1 : * mut u8,) -> i32; }
@@ -3726,7 +3727,7 @@ pub mod bellwether {
                 pub fn require_held(&self, guard: &Guard) -> () {
                     unsafe {
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                             unsafe extern "C" { #[link_name =
                             "[method]revision.require-held"] fn wit_import0(arg0 : i32,
                             arg1 : i32,); }
@@ -3933,7 +3934,7 @@ pub mod bellwether {
                         };
                         let ptr9 = ret_area.0.as_mut_ptr().cast::<u8>();
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[static]cache.open"] fn
                             wit_import10(arg0 : * mut u8, arg1 : * mut u8,); }
                         }
@@ -4000,12 +4001,32 @@ pub mod bellwether {
                 pub fn value_form(&self) -> ValueForm {
                     unsafe {
                         ::wit_bindgen::rt::extern_wasm! {
-                            #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                            #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                             unsafe extern "C" { #[link_name = "[method]cache.value-form"]
                             fn wit_import0(arg0 : i32,) -> i32; }
                         }
                         let ret = wit_import0((self).handle() as i32);
                         ValueForm::_lift(ret as u8)
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Lets values travel as JSON too, for a language that is faster with that. It applies to this resource, and to its later vacancies and
+                /// revisions. Such a value is the byte 0x1e, with which no CBOR begins, and then a JSON text in UTF-8. The host converts it, so the
+                /// store has the same bytes as after CBOR with the shortest heads and floats. Content stays CBOR. Does not access the store.
+                ///
+                /// The guest has to accept both formats. It gets JSON only for arrays and maps that JavaScript parses without a change. `revise` and
+                /// `commit` give JSON only if JavaScript would also write the same again. `unreadable` takes the checksum of either format.
+                #[allow(async_fn_in_trait)]
+                pub fn use_json(&self) -> () {
+                    unsafe {
+                        ::wit_bindgen::rt::extern_wasm! {
+                            #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
+                            unsafe extern "C" { #[link_name = "[method]cache.use-json"]
+                            fn wit_import0(arg0 : i32,); }
+                        }
+                        wit_import0((self).handle() as i32);
                     }
                 }
             }
@@ -4061,7 +4082,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.get"] fn call(arg0 : * mut u8,
                                     arg1 : * mut u8,) -> i32; }
@@ -4484,7 +4505,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.lookup"] fn call(arg0 : * mut
                                     u8, arg1 : * mut u8,) -> i32; }
@@ -5014,7 +5035,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.set"] fn call(arg0 : * mut u8,
                                     arg1 : * mut u8,) -> i32; }
@@ -5482,7 +5503,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.ttl"] fn call(arg0 : * mut u8,
                                     arg1 : * mut u8,) -> i32; }
@@ -5827,7 +5848,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.delete"] fn call(arg0 : * mut
                                     u8, arg1 : * mut u8,) -> i32; }
@@ -6138,7 +6159,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.delete-pattern"] fn call(arg0 :
                                     i32, arg1 : * mut u8, arg2 : usize, arg3 : * mut u8,) ->
@@ -6279,7 +6300,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.clear"] fn call(arg0 : i32, arg1
                                     : * mut u8,) -> i32; }
@@ -6407,7 +6428,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.invalidate-tag"] fn call(arg0 :
                                     i32, arg1 : * mut u8, arg2 : usize, arg3 : * mut u8,) ->
@@ -6563,7 +6584,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.revise"] fn call(arg0 : * mut
                                     u8, arg1 : * mut u8,) -> i32; }
@@ -6852,7 +6873,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.apply"] fn call(arg0 : * mut u8,
                                     arg1 : * mut u8,) -> i32; }
@@ -7301,7 +7322,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 ::wit_bindgen::rt::extern_wasm! {
-                                    #[link(wasm_import_module = "bellwether:core/cache@1.3.0")]
+                                    #[link(wasm_import_module = "bellwether:core/cache@1.4.0")]
                                     unsafe extern "C" { #[link_name =
                                     "[async-lower][method]cache.limit"] fn call(arg0 : * mut u8,
                                     arg1 : * mut u8,) -> i32; }
@@ -7798,18 +7819,18 @@ macro_rules! __export_guest_impl {
         exports::wasi::cli::run::__export_wasi_cli_run_0_3_0_cabi!($ty with_types_in
         $($path_to_types_root)*:: exports::wasi::cli::run); const _ : () = {
         #[rustfmt::skip] #[cfg_attr(target_family = "wasm", unsafe (link_section =
-        "component-type:wit-bindgen:0.64.1:bellwether:core@1.3.0:guest:imports and exports"))]
+        "component-type:wit-bindgen:0.64.1:bellwether:core@1.4.0:guest:imports and exports"))]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3871] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3910] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa3\x1d\x01A\x02\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xca\x1d\x01A\x02\x01\
 A\x0e\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.3.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.4.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -7829,8 +7850,8 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.3.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
-\x05guard\x01B\x8f\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
+\x01.\x03\0\x1abellwether:core/lock@1.4.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
+\x05guard\x01B\x91\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
 \x02\x01\x06\x04\0\x04cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\
 \x02\x03\x02\x01\x03\x04\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05erro\
 r\x03\0\x08\x02\x03\x02\x01\x07\x04\0\x05guard\x03\0\x0a\x01q\x03\x07default\0\0\
@@ -7870,29 +7891,30 @@ tions7\0\xd5\0\x04\0\x17[method]revision.commit\x01V\x01h\x0b\x01@\x02\x04self\x
 \0\x05guard\xd7\0\x01\0\x04\0\x1d[method]revision.require-held\x01X\x01iJ\x01j\x01\
 \xd9\0\x01\x09\x01@\x02\x04names\x07options\x17\0\xda\0\x04\0\x12[static]cache.o\
 pen\x01[\x01hJ\x01@\x01\x04self\xdc\0\0'\x04\0\x18[method]cache.value-form\x01]\x01\
-j\x01+\x01\x09\x01p\xde\0\x01j\x01\xdf\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\
-\x07options\x1a\0\xe0\0\x04\0\x11[method]cache.get\x01a\x01p3\x01j\x01\xe2\0\x01\
-\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe3\0\x04\0\x14[method]\
-cache.lookup\x01d\x01o\x02s\x03\x01p\xe5\0\x01p\x7f\x01j\x01\xe7\0\x01\x09\x01C\x03\
-\x04self\xdc\0\x07entries\xe6\0\x07options!\0\xe8\0\x04\0\x11[method]cache.set\x01\
-i\x01p)\x01j\x01\xea\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xeb\
-\0\x04\0\x11[method]cache.ttl\x01l\x01j\x01w\x01\x09\x01C\x03\x04self\xdc\0\x04k\
-eys\x1b\x07options%\0\xed\0\x04\0\x14[method]cache.delete\x01n\x01C\x02\x04self\xdc\
-\0\x07patterns\0\xed\0\x04\0\x1c[method]cache.delete-pattern\x01o\x01C\x01\x04se\
-lf\xdc\0\0\xed\0\x04\0\x13[method]cache.clear\x01p\x01j\x01\x7f\x01\x09\x01C\x02\
-\x04self\xdc\0\x03tags\0\xf1\0\x04\0\x1c[method]cache.invalidate-tag\x01r\x01i:\x01\
-o\x02\x18\xf3\0\x01j\x01\xf4\0\x01\x09\x01C\x03\x04self\xdc\0\x03keys\x07options\
-%\0\xf5\0\x04\0\x14[method]cache.revise\x01v\x01j\x01\xc1\0\x01\x09\x01C\x04\x04\
-self\xdc\0\x03keys\x04costy\x07options?\0\xf7\0\x04\0\x12[method]cache.take\x01x\
-\x01j\x01\xc5\0\x01\x09\x01C\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07opt\
-ions!\0\xf9\0\x04\0\x13[method]cache.apply\x01z\x01j\x01\xc9\0\x01\x09\x01C\x04\x04\
-self\xdc\0\x03keys\x06action\xc7\0\x07options?\0\xfb\0\x04\0\x13[method]cache.li\
-mit\x01|\x03\0\x1bbellwether:core/cache@1.3.0\x05\x08\x01B\x03\x01j\0\0\x01C\0\0\
-\0\x04\0\x03run\x01\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x09\x04\0\x1bbellwether:\
-core/guest@1.3.0\x04\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cpro\
-cessed-by\x02\x0dwit-component\x070.264.0\x10wit-bindgen-rust\x060.64.1";
+@\x01\x04self\xdc\0\x01\0\x04\0\x16[method]cache.use-json\x01^\x01j\x01+\x01\x09\
+\x01p\xdf\0\x01j\x01\xe0\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options\
+\x1a\0\xe1\0\x04\0\x11[method]cache.get\x01b\x01p3\x01j\x01\xe3\0\x01\x09\x01C\x03\
+\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe4\0\x04\0\x14[method]cache.lookup\x01\
+e\x01o\x02s\x03\x01p\xe6\0\x01p\x7f\x01j\x01\xe8\0\x01\x09\x01C\x03\x04self\xdc\0\
+\x07entries\xe7\0\x07options!\0\xe9\0\x04\0\x11[method]cache.set\x01j\x01p)\x01j\
+\x01\xeb\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xec\0\x04\0\x11\
+[method]cache.ttl\x01m\x01j\x01w\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07o\
+ptions%\0\xee\0\x04\0\x14[method]cache.delete\x01o\x01C\x02\x04self\xdc\0\x07pat\
+terns\0\xee\0\x04\0\x1c[method]cache.delete-pattern\x01p\x01C\x01\x04self\xdc\0\0\
+\xee\0\x04\0\x13[method]cache.clear\x01q\x01j\x01\x7f\x01\x09\x01C\x02\x04self\xdc\
+\0\x03tags\0\xf2\0\x04\0\x1c[method]cache.invalidate-tag\x01s\x01i:\x01o\x02\x18\
+\xf4\0\x01j\x01\xf5\0\x01\x09\x01C\x03\x04self\xdc\0\x03keys\x07options%\0\xf6\0\
+\x04\0\x14[method]cache.revise\x01w\x01j\x01\xc1\0\x01\x09\x01C\x04\x04self\xdc\0\
+\x03keys\x04costy\x07options?\0\xf8\0\x04\0\x12[method]cache.take\x01y\x01j\x01\xc5\
+\0\x01\x09\x01C\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07options!\0\xfa\0\
+\x04\0\x13[method]cache.apply\x01{\x01j\x01\xc9\0\x01\x09\x01C\x04\x04self\xdc\0\
+\x03keys\x06action\xc7\0\x07options?\0\xfc\0\x04\0\x13[method]cache.limit\x01}\x03\
+\0\x1bbellwether:core/cache@1.4.0\x05\x08\x01B\x03\x01j\0\0\x01C\0\0\0\x04\0\x03\
+run\x01\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x09\x04\0\x1bbellwether:core/guest@1\
+.4.0\x04\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\
+\x0dwit-component\x070.264.0\x10wit-bindgen-rust\x060.64.1";
         #[cfg(not(target_family = "wasm"))] const _ : () = { #[unsafe (export_name =
-        "__wit_bindgen_world_bellwetherX3AcoreX401X2E3X2E0X2Fguest")] unsafe extern "C"
+        "__wit_bindgen_world_bellwetherX3AcoreX401X2E4X2E0X2Fguest")] unsafe extern "C"
         fn __wit_bindgen_world(len : * mut usize) -> * const u8 { if ! len.is_null() {
         unsafe { * len = __WIT_BINDGEN_COMPONENT_TYPE.len(); } }
         __WIT_BINDGEN_COMPONENT_TYPE.as_ptr() } }; };
@@ -7904,20 +7926,20 @@ pub use __export_guest_impl as export_guest;
 #[cfg_attr(
     target_family = "wasm",
     unsafe(
-        link_section = "component-type:wit-bindgen:0.64.1:bellwether:core@1.3.0:guest-with-all-of-its-exports-removed:encoded world"
+        link_section = "component-type:wit-bindgen:0.64.1:bellwether:core@1.4.0:guest-with-all-of-its-exports-removed:encoded world"
     )
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3892] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x98\x1d\x01A\x02\x01\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3931] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xbf\x1d\x01A\x02\x01\
 A\x0c\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.3.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.4.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -7937,8 +7959,8 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.3.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
-\x05guard\x01B\x8f\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
+\x01.\x03\0\x1abellwether:core/lock@1.4.0\x05\x05\x02\x03\0\0\x04cbor\x02\x03\0\x01\
+\x05guard\x01B\x91\x01\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\
 \x02\x01\x06\x04\0\x04cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\
 \x02\x03\x02\x01\x03\x04\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05erro\
 r\x03\0\x08\x02\x03\x02\x01\x07\x04\0\x05guard\x03\0\x0a\x01q\x03\x07default\0\0\
@@ -7978,31 +8000,32 @@ tions7\0\xd5\0\x04\0\x17[method]revision.commit\x01V\x01h\x0b\x01@\x02\x04self\x
 \0\x05guard\xd7\0\x01\0\x04\0\x1d[method]revision.require-held\x01X\x01iJ\x01j\x01\
 \xd9\0\x01\x09\x01@\x02\x04names\x07options\x17\0\xda\0\x04\0\x12[static]cache.o\
 pen\x01[\x01hJ\x01@\x01\x04self\xdc\0\0'\x04\0\x18[method]cache.value-form\x01]\x01\
-j\x01+\x01\x09\x01p\xde\0\x01j\x01\xdf\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\
-\x07options\x1a\0\xe0\0\x04\0\x11[method]cache.get\x01a\x01p3\x01j\x01\xe2\0\x01\
-\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe3\0\x04\0\x14[method]\
-cache.lookup\x01d\x01o\x02s\x03\x01p\xe5\0\x01p\x7f\x01j\x01\xe7\0\x01\x09\x01C\x03\
-\x04self\xdc\0\x07entries\xe6\0\x07options!\0\xe8\0\x04\0\x11[method]cache.set\x01\
-i\x01p)\x01j\x01\xea\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xeb\
-\0\x04\0\x11[method]cache.ttl\x01l\x01j\x01w\x01\x09\x01C\x03\x04self\xdc\0\x04k\
-eys\x1b\x07options%\0\xed\0\x04\0\x14[method]cache.delete\x01n\x01C\x02\x04self\xdc\
-\0\x07patterns\0\xed\0\x04\0\x1c[method]cache.delete-pattern\x01o\x01C\x01\x04se\
-lf\xdc\0\0\xed\0\x04\0\x13[method]cache.clear\x01p\x01j\x01\x7f\x01\x09\x01C\x02\
-\x04self\xdc\0\x03tags\0\xf1\0\x04\0\x1c[method]cache.invalidate-tag\x01r\x01i:\x01\
-o\x02\x18\xf3\0\x01j\x01\xf4\0\x01\x09\x01C\x03\x04self\xdc\0\x03keys\x07options\
-%\0\xf5\0\x04\0\x14[method]cache.revise\x01v\x01j\x01\xc1\0\x01\x09\x01C\x04\x04\
-self\xdc\0\x03keys\x04costy\x07options?\0\xf7\0\x04\0\x12[method]cache.take\x01x\
-\x01j\x01\xc5\0\x01\x09\x01C\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07opt\
-ions!\0\xf9\0\x04\0\x13[method]cache.apply\x01z\x01j\x01\xc9\0\x01\x09\x01C\x04\x04\
-self\xdc\0\x03keys\x06action\xc7\0\x07options?\0\xfb\0\x04\0\x13[method]cache.li\
-mit\x01|\x03\0\x1bbellwether:core/cache@1.3.0\x05\x08\x04\0;bellwether:core/gues\
-t-with-all-of-its-exports-removed@1.3.0\x04\0\x0b+\x01\0%guest-with-all-of-its-e\
-xports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x07\
-0.264.0\x10wit-bindgen-rust\x060.64.1";
+@\x01\x04self\xdc\0\x01\0\x04\0\x16[method]cache.use-json\x01^\x01j\x01+\x01\x09\
+\x01p\xdf\0\x01j\x01\xe0\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options\
+\x1a\0\xe1\0\x04\0\x11[method]cache.get\x01b\x01p3\x01j\x01\xe3\0\x01\x09\x01C\x03\
+\x04self\xdc\0\x04keys\x1b\x07options\x1e\0\xe4\0\x04\0\x14[method]cache.lookup\x01\
+e\x01o\x02s\x03\x01p\xe6\0\x01p\x7f\x01j\x01\xe8\0\x01\x09\x01C\x03\x04self\xdc\0\
+\x07entries\xe7\0\x07options!\0\xe9\0\x04\0\x11[method]cache.set\x01j\x01p)\x01j\
+\x01\xeb\0\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07options%\0\xec\0\x04\0\x11\
+[method]cache.ttl\x01m\x01j\x01w\x01\x09\x01C\x03\x04self\xdc\0\x04keys\x1b\x07o\
+ptions%\0\xee\0\x04\0\x14[method]cache.delete\x01o\x01C\x02\x04self\xdc\0\x07pat\
+terns\0\xee\0\x04\0\x1c[method]cache.delete-pattern\x01p\x01C\x01\x04self\xdc\0\0\
+\xee\0\x04\0\x13[method]cache.clear\x01q\x01j\x01\x7f\x01\x09\x01C\x02\x04self\xdc\
+\0\x03tags\0\xf2\0\x04\0\x1c[method]cache.invalidate-tag\x01s\x01i:\x01o\x02\x18\
+\xf4\0\x01j\x01\xf5\0\x01\x09\x01C\x03\x04self\xdc\0\x03keys\x07options%\0\xf6\0\
+\x04\0\x14[method]cache.revise\x01w\x01j\x01\xc1\0\x01\x09\x01C\x04\x04self\xdc\0\
+\x03keys\x04costy\x07options?\0\xf8\0\x04\0\x12[method]cache.take\x01y\x01j\x01\xc5\
+\0\x01\x09\x01C\x04\x04self\xdc\0\x03keys\x09operation\xc3\0\x07options!\0\xfa\0\
+\x04\0\x13[method]cache.apply\x01{\x01j\x01\xc9\0\x01\x09\x01C\x04\x04self\xdc\0\
+\x03keys\x06action\xc7\0\x07options?\0\xfc\0\x04\0\x13[method]cache.limit\x01}\x03\
+\0\x1bbellwether:core/cache@1.4.0\x05\x08\x04\0;bellwether:core/guest-with-all-o\
+f-its-exports-removed@1.4.0\x04\0\x0b+\x01\0%guest-with-all-of-its-exports-remov\
+ed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.264.0\x10\
+wit-bindgen-rust\x060.64.1";
 #[cfg(not(target_family = "wasm"))]
 const _: () = {
     #[unsafe(
-        export_name = "__wit_bindgen_world_bellwetherX3AcoreX401X2E3X2E0X2Fguest_with_all_of_its_exports_removed"
+        export_name = "__wit_bindgen_world_bellwetherX3AcoreX401X2E4X2E0X2Fguest_with_all_of_its_exports_removed"
     )]
     unsafe extern "C" fn __wit_bindgen_world(len: *mut usize) -> *const u8 {
         if !len.is_null() {

@@ -115,26 +115,26 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[macro_export]
-                macro_rules! __export_bellwether_core_settings_1_3_0_cabi {
+                macro_rules! __export_bellwether_core_settings_1_4_0_cabi {
                     ($ty:ident with_types_in $($path_to_types:tt)*) => {
                         const _ : () = { #[cfg_attr(target_family = "wasm", unsafe
-                        (export_name = "bellwether:core/settings@1.3.0#configure"))]
+                        (export_name = "bellwether:core/settings@1.4.0#configure"))]
                         #[cfg_attr(not(target_family = "wasm"), unsafe (export_name =
-                        "bellwetherX3AcoreX2FsettingsX401X2E3X2E0X23configure"))] unsafe
+                        "bellwetherX3AcoreX2FsettingsX401X2E4X2E0X23configure"))] unsafe
                         extern "C" fn export_configure(arg0 : * mut u8, arg1 : usize,) ->
                         * mut u8 { unsafe { $($path_to_types)*::
                         _export_configure_cabi::<$ty > (arg0, arg1) } }
                         #[cfg_attr(target_family = "wasm", unsafe (export_name =
-                        "cabi_post_bellwether:core/settings@1.3.0#configure"))]
+                        "cabi_post_bellwether:core/settings@1.4.0#configure"))]
                         #[cfg_attr(not(target_family = "wasm"), unsafe (export_name =
-                        "cabi_post_bellwetherX3AcoreX2FsettingsX401X2E3X2E0X23configure"))]
+                        "cabi_post_bellwetherX3AcoreX2FsettingsX401X2E4X2E0X23configure"))]
                         unsafe extern "C" fn _post_return_configure(arg0 : * mut u8,) {
                         unsafe { $($path_to_types)*:: __post_return_configure::<$ty >
                         (arg0) } } };
                     };
                 }
                 #[doc(hidden)]
-                pub use __export_bellwether_core_settings_1_3_0_cabi;
+                pub use __export_bellwether_core_settings_1_4_0_cabi;
                 #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
                 #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
                 struct _RetArea(
@@ -203,22 +203,22 @@ macro_rules! __export_stage_settings_impl {
     };
     ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
         $($path_to_types_root)*::
-        exports::bellwether::core::settings::__export_bellwether_core_settings_1_3_0_cabi!($ty
+        exports::bellwether::core::settings::__export_bellwether_core_settings_1_4_0_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::bellwether::core::settings);
         const _ : () = { #[rustfmt::skip] #[cfg_attr(target_family = "wasm", unsafe
         (link_section =
-        "component-type:wit-bindgen:0.64.1:bellwether:core@1.3.0:stage-settings:imports and exports"))]
+        "component-type:wit-bindgen:0.64.1:bellwether:core@1.4.0:stage-settings:imports and exports"))]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
         __WIT_BINDGEN_COMPONENT_TYPE : [u8; 263] = *
         b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x82\x01\x01A\x02\x01\
 A\x02\x01B\x06\x01p}\x01o\x02s\0\x01p\x01\x01j\0\x01s\x01@\x01\x08settings\x02\0\
-\x03\x04\0\x09configure\x01\x04\x04\0\x1ebellwether:core/settings@1.3.0\x05\0\x04\
-\0$bellwether:core/stage-settings@1.3.0\x04\0\x0b\x14\x01\0\x0estage-settings\x03\
+\x03\x04\0\x09configure\x01\x04\x04\0\x1ebellwether:core/settings@1.4.0\x05\0\x04\
+\0$bellwether:core/stage-settings@1.4.0\x04\0\x0b\x14\x01\0\x0estage-settings\x03\
 \0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.264.0\x10wit-\
 bindgen-rust\x060.64.1";
         #[cfg(not(target_family = "wasm"))] const _ : () = { #[unsafe (export_name =
-        "__wit_bindgen_world_bellwetherX3AcoreX401X2E3X2E0X2Fstage_settings")] unsafe
+        "__wit_bindgen_world_bellwetherX3AcoreX401X2E4X2E0X2Fstage_settings")] unsafe
         extern "C" fn __wit_bindgen_world(len : * mut usize) -> * const u8 { if ! len
         .is_null() { unsafe { * len = __WIT_BINDGEN_COMPONENT_TYPE.len(); } }
         __WIT_BINDGEN_COMPONENT_TYPE.as_ptr() } }; };
@@ -230,20 +230,20 @@ pub use __export_stage_settings_impl as export_stage_settings;
 #[cfg_attr(
     target_family = "wasm",
     unsafe(
-        link_section = "component-type:wit-bindgen:0.64.1:bellwether:core@1.3.0:stage-settings-with-all-of-its-exports-removed:encoded world"
+        link_section = "component-type:wit-bindgen:0.64.1:bellwether:core@1.4.0:stage-settings-with-all-of-its-exports-removed:encoded world"
     )
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
 pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 243] = *b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07O\x01A\x02\x01A\0\x04\
-\0Dbellwether:core/stage-settings-with-all-of-its-exports-removed@1.3.0\x04\0\x0b\
+\0Dbellwether:core/stage-settings-with-all-of-its-exports-removed@1.4.0\x04\0\x0b\
 4\x01\0.stage-settings-with-all-of-its-exports-removed\x03\0\0\0G\x09producers\x01\
 \x0cprocessed-by\x02\x0dwit-component\x070.264.0\x10wit-bindgen-rust\x060.64.1";
 #[cfg(not(target_family = "wasm"))]
 const _: () = {
     #[unsafe(
-        export_name = "__wit_bindgen_world_bellwetherX3AcoreX401X2E3X2E0X2Fstage_settings_with_all_of_its_exports_removed"
+        export_name = "__wit_bindgen_world_bellwetherX3AcoreX401X2E4X2E0X2Fstage_settings_with_all_of_its_exports_removed"
     )]
     unsafe extern "C" fn __wit_bindgen_world(len: *mut usize) -> *const u8 {
         if !len.is_null() {

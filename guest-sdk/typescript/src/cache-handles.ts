@@ -9,10 +9,14 @@ import type * as wit from "./host";
 const MAX_HANDLES = 16;
 
 const handles = new Map<string, wit.Cache>();
+/** The one that was used most recently. */
+let last: { id: string; handle: wit.Cache } | undefined;
 
 /** The handle for `id`. Do not keep it across an `await`: it may be closed to make room for another. */
 export function cacheHandle(id: string, open: () => wit.Cache): wit.Cache {
+  if (last?.id === id) return last.handle;
   const handle = handles.get(id) ?? open();
+  last = { id, handle };
   // A map keeps the order of insertion, so the first is the one that was used least recently.
   handles.delete(id);
   handles.set(id, handle);
@@ -28,4 +32,5 @@ export function cacheHandle(id: string, open: () => wit.Cache): wit.Cache {
 export function closeCacheHandles(): void {
   for (const handle of handles.values()) handle[Symbol.dispose]();
   handles.clear();
+  last = undefined;
 }

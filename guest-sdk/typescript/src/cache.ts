@@ -110,7 +110,9 @@ export class Cache<T = unknown> {
     this.#id = JSON.stringify([name, given], (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
     this.#open = () => {
       checkText(given.version ?? "", "version");
-      return host.Cache.open(checkText(name, "name of a cache"), given);
+      const handle = host.Cache.open(checkText(name, "name of a cache"), given);
+      handle.useJson();
+      return handle;
     };
     this.#values = new Values(name, options, () => this.#call((cache) => cache.valueForm()) === "any");
   }
@@ -154,12 +156,12 @@ export class Cache<T = unknown> {
 
   /** Stores a value. One that would come back changed is an `EncodeError`. */
   async set(key: string, value: T, options: WriteOptions = {}): Promise<void> {
-    this.#set([[key, value]], options);
+    this.#set([this.#encoded(key, value)], options);
   }
 
   /** Stores many values: pairs of key and value, such as a `Map` or `Object.entries`. */
   async setMany(entries: Iterable<readonly [string, T]>, options: WriteOptions = {}): Promise<void> {
-    this.#set(entries, options);
+    this.#set(Array.from(entries, ([key, value]) => this.#encoded(key, value)), options);
   }
 
   /**
@@ -231,11 +233,19 @@ export class Cache<T = unknown> {
 
   #get<V>(keys: readonly string[], options: EntryOptions | undefined): (V | undefined)[] {
     const results = this.#call((cache) => cache.get(checkKeys(keys), { content: contentOf(options), joined: false }));
-    return Array.from(results, unwrap).map((reading) => (reading.tag === "hit" ? (this.#values.read(reading.val) as unknown as V) : undefined));
+    const values: (V | undefined)[] = [];
+    for (let at = 0; at < results.length; at++) {
+      const reading = unwrap(results[at] as wit.Result<wit.Reading>);
+      values[at] = reading.tag === "hit" ? (this.#values.read(reading.val) as unknown as V) : undefined;
+    }
+    return values;
   }
 
-  #set(entries: Iterable<readonly [string, T]>, options: WriteOptions): void {
-    const encoded = Array.from(entries, ([key, value]): [string, Uint8Array] => [checkText(key, "key"), this.#values.writeGiven(value)]);
+  #encoded(key: string, value: T): [string, Uint8Array] {
+    return [checkText(key, "key"), this.#values.writeGiven(value)];
+  }
+
+  #set(encoded: [string, Uint8Array][], options: WriteOptions): void {
     const given = { content: contentOf(options), expire: expireOf(options), tags: checkTexts(options.tags, "tag") };
     this.#call((cache) => cache.set(encoded, given));
   }

@@ -86,7 +86,11 @@ export function checkText(text: string, what: string): string {
 
 export function checkTexts(texts: Iterable<string> | undefined, what: string): string[] {
   if (typeof texts === "string") throw invalid(`the ${what} ${JSON.stringify(texts)} is given in place of a list: give an array`);
-  return Array.from(texts ?? [], (text) => checkText(text, what));
+  if (texts === undefined) return [];
+  // Every call passes here, and the engine interprets `Array.from`.
+  const all: string[] = Array.isArray(texts) ? (texts as string[]).slice() : Array.from(texts ?? []);
+  for (let at = 0; at < all.length; at++) checkText(all[at] as string, what);
+  return all;
 }
 
 /** A duration for the host. The bindings would turn a negative one into a very long one. */

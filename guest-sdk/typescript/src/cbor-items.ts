@@ -1,6 +1,7 @@
 // Splits CBOR into its items without decoding them, so that each can be written again with the same bytes.
 
 import { MAJOR, MAX_DEPTH, refuseBytes } from "./cbor-types";
+import { isJson } from "./json";
 
 export { MAJOR };
 
@@ -104,7 +105,7 @@ export function joinBytes(chunks: Uint8Array[]): Uint8Array {
 }
 
 export function isInteger(cbor: Uint8Array | undefined): boolean {
-  return cbor?.[0] !== undefined && cbor[0] >> 5 <= MAJOR.negative;
+  return cbor?.[0] !== undefined && cbor[0] >> 5 <= MAJOR.negative && !isJson(cbor);
 }
 
 export function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {

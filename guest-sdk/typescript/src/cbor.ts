@@ -4,6 +4,7 @@ import { type ConvertTag, objectIfTexts, readCbor } from "./cbor-reader";
 import { EXACT, SHARED_TAGS, TAG, TYPED_ARRAYS, Tagged } from "./cbor-types";
 import { type DateTexts, type Encoded, encode } from "./encoder";
 import { DecodeError } from "./errors";
+import { isJson, textOfJson } from "./json";
 import { PYTHON_EXACT, plainOfPython } from "./python-form";
 import { sharedDate, sharedSet, textOfDate, timeOfText } from "./shared-tags";
 import { textOf } from "./text";
@@ -48,11 +49,24 @@ export function plainFormOf(cbor: Uint8Array): Uint8Array {
 
 /** The value of an entry, in any form. It refuses an exact one that a serializer has made plain, where it should have failed. */
 export function decode(cbor: Uint8Array, dates?: DateTexts): unknown {
+  if (isJson(cbor)) return decodeJson(textOfJson(cbor));
   const isExact = hasExactForm(cbor);
   const value = readEntry(cbor, isExact, (tag, content) => valueOfTag(tag, content, isExact, dates), dates);
-  if (!isExact && resemblesExactForm(value)) {
-    throw new DecodeError("the serializer of the cache has dropped the types of a value: store plain data");
-  }
+  return isExact ? value : checkedPlain(value);
+}
+
+/** The same for a value that the host has given as JSON. */
+export function decodeJson(text: string): unknown {
+  return checkedPlain(decoding(() => JSON.parse(text)));
+}
+
+/** The CBOR that the host makes of this JSON. */
+export function cborOfJson(text: string): Uint8Array {
+  return encodeValue(JSON.parse(text), "plain").cbor;
+}
+
+function checkedPlain(value: unknown): unknown {
+  if (resemblesExactForm(value)) throw new DecodeError("the serializer of the cache has dropped the types of a value: store plain data");
   return value;
 }
 
@@ -63,6 +77,7 @@ export function resemblesExactForm(value: unknown): boolean {
 
 /** An item for a stage. Every tag is a `Tagged` and every whole float a `Float`, so that encoding it again changes nothing. */
 export function decodeItem(cbor: Uint8Array): unknown {
+  if (isJson(cbor)) return decoding(() => JSON.parse(textOfJson(cbor)));
   return decoding(() => readCbor(cbor, 0, { maps: hasExactForm(cbor) ? "tagged" : undefined, isItem: true }));
 }
 

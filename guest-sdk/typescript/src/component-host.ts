@@ -1,7 +1,7 @@
 // The host of a component.
 
-import { Cache, Vacancy } from "bellwether:sync/cache@1.3.0";
-import { Lock } from "bellwether:sync/lock@1.3.0";
+import { Cache, Vacancy } from "bellwether:sync/cache@1.4.0";
+import { Lock } from "bellwether:sync/lock@1.4.0";
 
 import { howToSet, readSetting } from "./engine/settings";
 import type { Host } from "./host";

@@ -1,4 +1,4 @@
-// What the SDK uses of a host: a part of `bellwether:sync@1.3.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
+// What the SDK uses of a host: a part of `bellwether:sync@1.4.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
 
 type Bytes = Uint8Array;
 
@@ -75,6 +75,7 @@ export type ValueForm = "any" | "json" | "bytes";
 
 export interface Cache extends Disposable {
   valueForm(): ValueForm;
+  useJson(): void;
   get(keys: string[], options: EntryOptions & { joined: boolean }): Result<Reading>[];
   lookup(keys: string[], options: LookupOptions): Outcome[];
   set(entries: [string, Bytes][], options: EntryOptions & FillOptions): void;

@@ -8,7 +8,7 @@ import { BellwetherError, BusyError, ComputationFailedError, CorruptError, Denie
 import type * as wit from "./host";
 import { type Flight, SLICE, Signal, holdsAnything, instance, pause } from "./instance";
 import { textOf } from "./text";
-import type { Values, Written } from "./values";
+import type { Sent, Values } from "./values";
 
 /** How often one lookup asks the host, while others keep storing values of another type. */
 const MAX_LOOKUPS = 3;
@@ -57,7 +57,7 @@ interface Part {
 interface Fill<T> {
   readonly flight: Flight;
   readonly computed: T;
-  written?: Written<T>;
+  written?: Sent<T>;
   /** Why it cannot be stored. */
   refusal?: string;
   /** Whether that is the fault of a stage. */
@@ -256,7 +256,7 @@ async function computeBatch<T>(
 function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[], entry: ComputedEntry): T[] {
   const terms = termsOf(entry);
   const fills = flights.map((flight, at): Fill<T> => ({ flight, computed: computed[at] as T }));
-  const unfit = fill(fills, (value) => request.values.writeComputed(value), terms);
+  const unfit = fill(fills, (value) => request.values.writeFilled(value), terms);
   // The host does not know what a serializer of the platform's own can store.
   const exact = unfit.filter(({ written }) => written?.isExact);
   const plain = exact.map((first) => ({ ...first, first }));
@@ -286,7 +286,7 @@ function termsOf({ expire, tags }: ComputedEntry): Terms {
 }
 
 /** Returns those whose form the serializer has refused. Their vacancies can be filled again. */
-function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, { options, refusal }: Terms): Fill<T>[] {
+function fill<T>(fills: Fill<T>[], write: (value: T) => Sent<T>, { options, refusal }: Terms): Fill<T>[] {
   for (const fill of fills) {
     try {
       [fill.written, fill.refusal] = [write(fill.computed), refusal];

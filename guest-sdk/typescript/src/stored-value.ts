@@ -4,17 +4,21 @@
 // fails.
 
 import { orUndefined } from "./calls";
-import { type DateTexts, EXACT, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, ownBytes, plainFormOf } from "./cbor";
+import { type DateTexts, EXACT, type Encoded, cborOfJson, decode, decodeJson, encodeValue } from "./cbor";
+import { hasExactForm, hasPythonForm, holdsSharedTag, ownBytes, plainFormOf } from "./cbor";
 import { type Item, MAJOR, isInteger, isSameBytes, joinBytes, splitItem } from "./cbor-items";
 import { isSameData, isSameReading, keepsTypes } from "./comparison";
+import { bytesOfJson, isJson, jsonOf, textOfJson } from "./json";
+import { mergeJson } from "./json-merge";
 import { type Merged, type Replacement, merge } from "./merge";
+import type { Copy } from "./migration/data";
 import { type Edits, editsOf } from "./migration/edits";
 import { keeping } from "./migration/kept";
 import { type Path, differences, idOfPath } from "./paths";
 import { PYTHON_EXACT } from "./python-form";
 import { type Unseen, unseen } from "./unseen";
 import { type Losses, refuseLosses, textOfPaths } from "./update-losses";
-import type { Values, Written } from "./values";
+import { type Sent, type Values, type Written, jsonOfEntry } from "./values";
 
 /** A value in both forms. It can lack either. */
 interface Forms {
@@ -41,21 +45,38 @@ export class StoredValue<T> {
   /** `undefined` for a missing entry. */
   readonly value: T | undefined;
   readonly #values: Values<T>;
-  readonly #cbor: Uint8Array | undefined;
+  /** The entry and the value that was read from it, if both are JSON. Most updates then need no CBOR. */
+  readonly #json: { stored: string; before: string } | undefined;
   readonly #dates: DateTexts = new Map();
-  readonly #before: Forms | undefined;
+  #cbor: Uint8Array | undefined;
+  #before: Forms | undefined;
+  #knownEdits: { edits: Edits | undefined } | undefined;
 
   /** With `keepsNothing`, the result is stored as for a missing entry. */
-  constructor(values: Values<T>, cbor: Uint8Array | undefined, keepsNothing: boolean) {
+  constructor(values: Values<T>, bytes: Uint8Array | undefined, keepsNothing: boolean) {
     this.#values = values;
-    this.value = cbor && values.read(cbor, keepsNothing ? undefined : this.#dates);
-    this.#cbor = keepsNothing ? undefined : cbor && ownBytes(cbor);
+    const stored = bytes && isJson(bytes) ? textOfJson(bytes) : undefined;
+    this.value = stored === undefined ? bytes && values.read(bytes, keepsNothing ? undefined : this.#dates) : values.parse(decodeJson(stored));
+    if (bytes === undefined || keepsNothing) return;
     // Encoded now, because the function may change the value in place.
-    this.#before = this.#cbor && this.#formsOf(this.value);
+    const before = stored !== undefined && values.hasParse ? jsonOf(this.value) : stored;
+    if (stored !== undefined && before !== undefined) {
+      this.#json = { stored, before };
+    } else {
+      this.#cbor = stored === undefined ? ownBytes(bytes) : cborOfJson(stored);
+      this.#before = this.#formsOf(this.value);
+    }
   }
 
   /** What to store for a result of the function. Throws if no form gives that back, or if stored data would be lost. */
-  replace(result: unknown): Written<T> {
+  replace(result: unknown): Sent<T> {
+    const json = this.#cbor === undefined ? jsonOfEntry(result) : undefined;
+    const sent = json === undefined ? undefined : this.#replaceJson(json);
+    if (sent !== undefined) return sent;
+    if (this.#json !== undefined) {
+      this.#before = this.#formsOf(JSON.parse(this.#json.before));
+      this.#cbor = this.#json.before === this.#json.stored ? this.#before.plain?.cbor : cborOfJson(this.#json.stored);
+    }
     // Encoded first, because `parse` may get the result and change it in place.
     const forms = this.#formsOf(result);
     const [written, losses] = this.#write(result, forms);
@@ -64,6 +85,33 @@ export class StoredValue<T> {
     const drifting = this.#values.hasParse && !written.isAsGiven ? this.#drift(written, forms) : [];
     refuseLosses(this.#values.cache, { ...losses, drifting });
     return written;
+  }
+
+  /** For a result that `parse` gives back as it is, from an entry in which it has at most ignored fields. Otherwise `undefined`. */
+  #replaceJson(after: string): Sent<T> | undefined {
+    const values = this.#values;
+    const sent = (json: string, read: () => T): Sent<T> => {
+      let copy: T | undefined;
+      return {
+        cbor: bytesOfJson(json),
+        isExact: false,
+        isAsGiven: true,
+        // Few updates need the copy that readers get.
+        get value() {
+          return (copy ??= read());
+        },
+      };
+    };
+    if (!values.hasParse) return sent(after, () => JSON.parse(after) as T);
+    const readsAsResult = (json: string) => {
+      const value = values.readJson(json);
+      return jsonOf(value) === after ? sent(json, () => value as T) : undefined;
+    };
+    if (this.#json === undefined || this.#json.before === this.#json.stored) return readsAsResult(after);
+    const { stored, before } = this.#json;
+    if (this.#editsOf(copyOfJson(stored), copyOfJson(before), copyOfJson(after)) !== undefined) return undefined;
+    const merged = mergeJson(JSON.parse(stored), JSON.parse(before), JSON.parse(after));
+    return merged === undefined ? undefined : readsAsResult(JSON.stringify(merged));
   }
 
   #write(result: unknown, forms: Forms): [Written<T>, Losses?] {
@@ -189,11 +237,19 @@ export class StoredValue<T> {
   }
 
   #edits(plain: Uint8Array, exact: Uint8Array | undefined): Edits | undefined {
-    const [stored, before, values] = [this.#cbor, this.#before, this.#values];
-    if (!values.hasParse || stored === undefined || before?.plain === undefined) return undefined;
-    const parse = (value: unknown) => orUndefined(() => values.parse(value));
+    const [stored, before, json] = [this.#cbor, this.#before, this.#json];
+    if (!this.#values.hasParse || stored === undefined || before?.plain === undefined) return undefined;
     const copyOf = (plain: Uint8Array, exact?: Uint8Array) => () => decode(exact ? joinBytes([EXACT, exact]) : plain);
-    return editsOf(parse, () => decode(stored), copyOf(before.plain.cbor, before.exact), copyOf(plain, exact), values.keepStored);
+    if (json !== undefined) return this.#editsOf(copyOfJson(json.stored), copyOfJson(json.before), copyOf(plain, exact));
+    return this.#editsOf(() => decode(stored), copyOf(before.plain.cbor, before.exact), copyOf(plain, exact));
+  }
+
+  /** The search runs `parse` many times, so an update makes only one. */
+  #editsOf(stored: Copy, before: Copy, after: Copy): Edits | undefined {
+    const parse = (value: unknown) => orUndefined(() => this.#values.parse(value));
+    const isBefore = (value: unknown) => this.#json !== undefined && jsonOf(value) === this.#json.before;
+    this.#knownEdits ??= { edits: editsOf(parse, stored, before, after, this.#values.keepStored, isBefore) };
+    return this.#knownEdits.edits;
   }
 
   /** A merge in each form that the entry may have, beginning with its present form. */
@@ -223,6 +279,10 @@ export class StoredValue<T> {
     const plain = encode("plain");
     return { plain, exact: plain?.change === undefined ? plain?.cbor : encode("exact")?.cbor.subarray(EXACT.length) };
   }
+}
+
+function copyOfJson(json: string): Copy {
+  return (): unknown => JSON.parse(json);
 }
 
 function itemOf({ plain, exact }: Forms): Item | undefined {

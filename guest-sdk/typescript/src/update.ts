@@ -10,7 +10,7 @@ import { EncodeError, StageError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
 import { StoredValue } from "./stored-value";
-import type { Values, Written } from "./values";
+import type { Sent, Values } from "./values";
 
 /** The function of `update` returns this to leave the entry as it is. */
 export const KEEP: unique symbol = Symbol("KEEP");
@@ -47,7 +47,7 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
   /** The value that the host is given, while it has not asked for another. */
-  let sent: Written<T> | undefined;
+  let sent: Sent<T> | undefined;
   const decide = (stored: Uint8Array | undefined, revision: wit.Revision): Step & { result: R } => {
     sent = undefined;
     const old = new StoredValue(values, stored, replace);

@@ -3,9 +3,10 @@
 // The plain form is the one that all languages share. The exact form is for values that the plain one would change.
 
 import { orUndefined } from "./calls";
-import { type DateTexts, type Encoded, decode, encodeValue, hasExactForm, holdsSharedTag, resemblesExactForm } from "./cbor";
+import { type DateTexts, type Encoded, decode, decodeJson, encodeValue, hasExactForm, holdsSharedTag, resemblesExactForm } from "./cbor";
 import { conflictOf, isSameReading, keepsTypes } from "./comparison";
 import { DecodeError, EncodeError } from "./errors";
+import { bytesOfJson, jsonOf } from "./json";
 import { placeOf } from "./text";
 
 /** A value as it is stored. It has a `change` only if neither `parse` undoes that nor the option `plain` accepts it. */
@@ -16,6 +17,9 @@ export interface Written<T> extends Encoded {
   /** Whether `value` is already known to have no conflict with the given one. */
   isAsGiven?: boolean;
 }
+
+/** What a call needs of a value that it stores. */
+export type Sent<T> = Pick<Written<T>, "cbor" | "value" | "isExact" | "isAsGiven">;
 
 interface Options<T> {
   parse?: (value: unknown) => T;
@@ -66,12 +70,30 @@ export class Values<T> {
    * checks what they get.
    */
   writeGiven(value: unknown): Uint8Array {
+    const json = jsonOfEntry(value);
+    return json === undefined ? this.encodeGiven(value) : bytesOfJson(json);
+  }
+
+  /** The same as CBOR. */
+  encodeGiven(value: unknown): Uint8Array {
     const plain = encodeValue(value, "plain");
     if (plain.ownTag === undefined && !resemblesExactForm(value)) {
       if (plain.change === undefined || this.isAlwaysPlain) return plain.cbor;
       if (!plain.losesNumbers && !this.hasParse) this.refuse(plain.change);
     }
     return readable(() => this.writeComputed(value, undefined, undefined, plain)).cbor;
+  }
+
+  /** For a computation. */
+  writeFilled(value: unknown): Sent<T> {
+    const json = jsonOfEntry(value);
+    const read = json === undefined ? undefined : this.readJson(json);
+    return json === undefined || read === undefined ? this.writeComputed(value) : { cbor: bytesOfJson(json), value: read, isExact: false };
+  }
+
+  /** `undefined` if the value has another type. */
+  readJson(json: string): T | undefined {
+    return orUndefined(() => this.parse(decodeJson(json)));
   }
 
   /** The form that gives the value back as it is. An update also gives the value that it replaces, and the dates in it. */
@@ -178,6 +200,12 @@ export class Values<T> {
       return false;
     }
   }
+}
+
+/** `undefined` for a value that needs the codec. */
+export function jsonOfEntry(value: unknown): string | undefined {
+  const json = jsonOf(value);
+  return json === undefined || resemblesExactForm(value) ? undefined : json;
 }
 
 /** A value that its readers would refuse is a mistake of its writer. */

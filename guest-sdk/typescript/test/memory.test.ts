@@ -5,6 +5,7 @@ import { Cache, InvalidError, Lock, NotHeldError, RateLimiter, setting, withLock
 import { host } from "../src/memory/index";
 import { advance, breakLock, reset, setOutage, setRate, setSetting } from "../src/testing";
 import { CASES, OUTAGE_CASES, sleep } from "./cases";
+import { jsonCases } from "./json-cases";
 import { REFUSAL_CASES } from "./refusal-cases";
 import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "./update-cases";
 
@@ -12,7 +13,7 @@ const pass = async (time: number) => advance(time);
 
 beforeEach(reset);
 
-for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => run(name, pass));
+for (const [name, run] of Object.entries({ ...CASES, ...jsonCases(host), ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => run(name, pass));
 
 for (const [name, run] of Object.entries({ ...OUTAGE_CASES, ...UPDATE_OUTAGE_CASES })) {
   test(name, () => {

@@ -83,8 +83,8 @@ test("build refuses a world with another version of the contract, and says how t
   for (const version of ["0.2.1", "1.0.0", "1.2.0"]) {
     const world = `world plugin { import bellwether:sync/lock@${version}; } package bellwether:sync@${version} { interface lock { resource lock; } }`;
     const shown = project(t, world, { "src/component.ts": "export {};" })(BUILD);
-    assert.ok(shown.includes(`the world imports bellwether:sync@${version}, but this SDK needs 1.3.0`), shown);
-    assert.match(shown, /`include bellwether:sync\/imports@1\.3\.0;`.*`bellwether wit DIR`/);
+    assert.ok(shown.includes(`the world imports bellwether:sync@${version}, but this SDK needs 1.4.0`), shown);
+    assert.match(shown, /`include bellwether:sync\/imports@1\.4\.0;`.*`bellwether wit DIR`/);
     assert.doesNotMatch(shown, /^ +at /m);
   }
 });
@@ -106,8 +106,8 @@ test("copy of the WIT has no imports of wasi:http, unless the code uses their bi
 });
 
 test("warm-up has steps only for what the project uses, and is left out where it cannot run", (t) => {
-  const world = (...names: string[]) => `world plugin { ${names.map((name) => `import bellwether:sync/${name}@1.3.0;`).join(" ")} }
-    package bellwether:sync@1.3.0 { interface cache { resource cache; } interface lock { resource lock; } }`;
+  const world = (...names: string[]) => `world plugin { ${names.map((name) => `import bellwether:sync/${name}@1.4.0;`).join(" ")} }
+    package bellwether:sync@1.4.0 { interface cache { resource cache; } interface lock { resource lock; } }`;
   const config = `import options from "./bundle.mjs";
     import { enableWarmUp } from ${JSON.stringify(resolve("../src/bundler/warm-up.mjs"))};
     process.argv.push(process.env.OPTION);

@@ -9,7 +9,7 @@ import { attempt } from "../src/calls";
 import { decode, decodeItem, encodeItem, hasExactForm } from "../src/cbor";
 import { Cache, KEEP, Tagged, Uuid } from "../src/index";
 import { store } from "../src/memory/store";
-import { checkValue } from "../src/memory/values";
+import { checkValue, preferringJson, received } from "../src/memory/values";
 import { PYTHON_EXACT } from "../src/python-form";
 import { defineSerializer } from "../src/stage";
 import { reset } from "../src/testing";
@@ -59,6 +59,10 @@ for (const row of rows) {
   test(`vector ${row.name} passes the template of a serializer, and a naive one keeps or refuses it`, () => {
     const { serialize, deserialize } = defineSerializer(template);
     assert.equal(Buffer.from(deserialize(serialize(cbor))).toString("hex"), row.cbor);
+    const [withJson, list] = [defineSerializer(template), Buffer.from(`81${row.cbor}`, "hex")];
+    withJson.useJson();
+    assert.deepEqual(withJson.serialize(preferringJson(list)), serialize(list));
+    assert.deepEqual(received(withJson.deserialize(serialize(list))), deserialize(serialize(list)));
     if (row.json && !/\dn\b/.test(row.typescript)) assert.deepEqual(decode(json.deserialize(json.serialize(cbor))), decode(cbor));
     else assert.throws(() => json.serialize(cbor), /(lacks|would change) .*: convert it/);
   });

@@ -431,6 +431,11 @@ impl Answer {
         if let Reading::Hit(value) = &self.reading { Some(value) } else { None }
     }
 
+    #[cfg(feature = "component")]
+    pub(crate) fn value_mut(&mut self) -> Option<&mut Bytes> {
+        if let Reading::Hit(value) = &mut self.reading { Some(value) } else { None }
+    }
+
     /// The value for the caller. If the get has claimed the entry, the caller's next set completes the refresh.
     #[must_use]
     pub fn deliver(self) -> Reading {

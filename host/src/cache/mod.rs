@@ -113,6 +113,8 @@ mod settings;
 mod tags;
 #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
 mod tenant;
+#[cfg(feature = "component")]
+pub(crate) mod transport;
 mod update;
 mod version;
 mod write;

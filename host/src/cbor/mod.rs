@@ -7,6 +7,8 @@
 mod canonical;
 mod check;
 mod difference;
+#[cfg(any(test, feature = "component"))]
+mod javascript;
 mod json;
 mod read;
 mod typed;
@@ -24,6 +26,8 @@ pub use json::{JsonAsCbor, JsonFault, from_json, to_json};
 pub use typed::{from_slice, to_vec, unwrap_bytes, wrap_bytes};
 
 pub(crate) use check::{Counts, check_and_count};
+#[cfg(feature = "component")]
+pub(crate) use javascript::{Fidelity, from_marked_json, is_marked_json, to_marked_json};
 pub(crate) use read::{Float, Head, Reader};
 pub(crate) use values::ValueFormat;
 pub(crate) use wide_integers::rounded_integer;

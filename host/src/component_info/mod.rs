@@ -13,7 +13,7 @@ mod read;
 pub use digest::ComponentDigest;
 
 /// The version of the packages in `wit/`.
-pub(crate) const CONTRACT_VERSION: &str = "1.3.0";
+pub(crate) const CONTRACT_VERSION: &str = "1.4.0";
 
 /// A component file, described without compiling it: see `ComponentInfo::read`.
 #[derive(Debug, Clone, PartialEq, Eq)]

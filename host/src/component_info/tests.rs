@@ -49,7 +49,7 @@ fn component_needs_and_contract_follow_from_its_imports() {
         let info = info(import, "wasi:cli/run@0.3.0");
         (info.needs(), info.contracts())
     };
-    assert_eq!(of("bellwether:core/lock@1.3.0"), (vec![Need::Locks], vec!["bellwether:core@1.3.0".to_owned()]));
+    assert_eq!(of("bellwether:core/lock@1.4.0"), (vec![Need::Locks], vec!["bellwether:core@1.4.0".to_owned()]));
     assert_eq!(of("bellwether:sync/cache@1.0.0"), (vec![Need::Caches], vec!["bellwether:sync@1.0.0".to_owned()]));
     assert_eq!(of("wasi:filesystem/types@0.2.6"), (vec![Need::Files], vec![]));
     assert_eq!(of("wasi:sockets/tcp@0.2.6"), (vec![Need::Network], vec![]));

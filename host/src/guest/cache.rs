@@ -15,9 +15,12 @@ use super::call::{Call, Entry, Extension};
 use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call};
 use super::lock::GuardEntry;
+use super::quota::Share;
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
-use crate::cache::contract::{self, Answer, Committed, JOINED_GETS, List, Revision, WriteOptions};
+use crate::cache::contract::{self, Answer, CborChange, CborOperation, Committed, JOINED_GETS, List, Revision, WriteOptions};
+use crate::cache::transport::Transport;
 use crate::cache::{Cache, Found, Vacancy};
+use crate::cbor::Fidelity;
 use crate::error::{Error, Invalid, Limit};
 use crate::lock::contract::AnyGuard;
 
@@ -86,6 +89,7 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     to.resource::<Cache>("cache")?;
     to.function("[static]cache.open", open)?;
     to.plain_function("[method]cache.value-form", value_form)?;
+    to.plain_function("[method]cache.use-json", use_json)?;
     call!(to, "[method]cache.get", get(this, keys, options))?;
     call!(to, "[method]cache.lookup", lookup(this, keys, options))?;
     call!(to, "[method]cache.set", set(this, entries, options))?;
@@ -134,8 +138,29 @@ fn open_or_reuse(ctx: &mut BellwetherCtx, name: &str, options: Options) -> Resul
     Ok(cache)
 }
 
-fn value_form(guest: &BellwetherCtxView<'_>, (this,): (Resource<CacheEntry>,)) -> wasmtime::Result<(ValueForm,)> {
+fn value_form(guest: &mut BellwetherCtxView<'_>, (this,): (Resource<CacheEntry>,)) -> wasmtime::Result<(ValueForm,)> {
     Ok((contract::value_form(guest.native(&this)?).into(),))
+}
+
+fn use_json(guest: &mut BellwetherCtxView<'_>, (this,): (Resource<CacheEntry>,)) -> wasmtime::Result<()> {
+    guest.table.get_mut(&this)?.transport = Transport::CborOrJson;
+    Ok(())
+}
+
+fn transport_of<N: 'static>(guest: &mut Caller<'_>, this: &Resource<Entry<N>>) -> Result<Transport, Failure> {
+    guest.with(|view| view.table.get(this).map(|entry| entry.transport)).map_err(|why| Failure::Trap(why.into()))
+}
+
+/// Adds a vacancy or a revision to the guest's table, with the transport of its cache.
+fn insert_with<N: Send + Sync + 'static>(
+    guest: &mut BellwetherCtxView<'_>,
+    native: N,
+    reserved: Share,
+    transport: Transport,
+) -> Result<Resource<Entry<N>>, Failure> {
+    let resource = guest.insert(native, reserved)?;
+    guest.table.get_mut(&resource).map_err(|why| Failure::Trap(why.into()))?.transport = transport;
+    Ok(resource)
 }
 
 async fn get(
@@ -148,8 +173,16 @@ async fn get(
         Box::pin(read_joined(&mut guest, &this, keys, content)).await?
     } else {
         let call = Call::begin(&mut guest, &this, text_sizes(&keys) + size(content.as_ref()))?;
+        let transport = transport_of(&mut guest, &this)?;
         let read = call.perform(|cache| async move {
-            contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: false }).await
+            let options = contract::GetOptions { content: content.as_deref(), joined: false };
+            let mut answers = contract::get(&cache, &keys, options).await?;
+            for answer in &mut answers {
+                if let Some(value) = answer.as_mut().ok().and_then(Answer::value_mut) {
+                    transport.send(&cache, value, Fidelity::Value).await;
+                }
+            }
+            Ok(answers)
         });
         read.await?
     };
@@ -206,18 +239,25 @@ async fn lookup(
 ) -> Result<Vec<Outcome>, Failure> {
     let bytes = text_sizes(&keys) + size(content.as_ref()) + text_sizes(&tags) + ITEM_OVERHEAD * unreadable.len();
     let call = Call::begin(&mut guest, &this, bytes)?;
+    let transport = transport_of(&mut guest, &this)?;
     // Each key can get a vacancy.
     let reserved: Vec<_> = guest.with(|view| keys.iter().map(|_| view.reserve(1)).collect::<Result<_, _>>())?;
     let _observed = guest.observe_entry_wait(&call.native, &keys);
     let found = call.perform_waiting(&mut guest, move |cache| async move {
         let options = contract::LookupOptions { content: content.as_deref(), wait: wait.into(), tags: &tags };
-        contract::lookup(&cache, &keys, options, contract::rejecting(&unreadable)).await
+        let mut all = contract::lookup(&cache, &keys, options, transport.rejecting(&unreadable)).await?;
+        for found in &mut all {
+            if let Found::Hit(value) = found {
+                transport.send(&cache, value, Fidelity::Value).await;
+            }
+        }
+        Ok(all)
     });
     let found = found.await?;
     guest.with(|mut view| {
         let outcome = |(found, reserved)| match found {
             Found::Hit(value) => Ok(Outcome::Hit(value)),
-            Found::Vacant(vacancy) => view.insert(vacancy, reserved).map(Outcome::Vacant),
+            Found::Vacant(vacancy) => insert_with(&mut view, vacancy, reserved, transport).map(Outcome::Vacant),
             Found::Busy => Ok(Outcome::Busy),
             Found::Failed(why) => Ok(Outcome::Failed(why)),
         };
@@ -233,8 +273,12 @@ async fn set(
 ) -> Result<Vec<bool>, Failure> {
     let bytes = sizes(entries.iter().map(|(key, value)| key.len() + value.len())) + size(content.as_ref()) + text_sizes(&tags);
     let call = Call::begin(&mut guest, &this, bytes)?;
-    let entries: List<_> = entries.into_iter().map(|(key, value)| (key, Bytes::from(value))).collect();
+    let transport = transport_of(&mut guest, &this)?;
+    let mut entries: List<_> = entries.into_iter().map(|(key, value)| (key, Bytes::from(value))).collect();
     call.perform_write(|cache| async move {
+        for (_, value) in &mut entries {
+            transport.receive(&cache, value).await;
+        }
         contract::set(&cache, entries, content.as_deref(), WriteOptions { expire: time(expire), tags: &tags }).await
     })
     .await
@@ -287,9 +331,16 @@ async fn revise(
     let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
     let reserved = guest.with(|view| view.reserve(1))?;
     let _observed = guest.observe_entry_wait(&call.native, std::slice::from_ref(&key));
-    let read = call.perform_waiting(&mut guest, |cache| async move { contract::revise(&cache, &key, content.as_deref()).await });
+    let transport = transport_of(&mut guest, &this)?;
+    let read = call.perform_waiting(&mut guest, move |cache| async move {
+        let (mut value, revision) = contract::revise(&cache, &key, content.as_deref()).await?;
+        if let Some(value) = &mut value {
+            transport.send(&cache, value, Fidelity::Bytes).await;
+        }
+        Ok((value, revision))
+    });
     let (value, revision) = read.await?;
-    Ok((value, guest.with(|mut view| view.insert(revision, reserved))?))
+    Ok((value, guest.with(|mut view| insert_with(&mut view, revision, reserved, transport))?))
 }
 
 async fn commit(
@@ -301,8 +352,16 @@ async fn commit(
     let bytes = text_sizes(&tags) + if let Change::Set(value) = &change { value.len() } else { 0 };
     let revision = guest.with(|view| view.shared(&this)).map_err(Failure::Trap)?;
     let call = guest.with(|view| Call::on(&view, Arc::clone(&revision), bytes)).inspect_err(|_| revision.end())?;
+    let (transport, mut change) = (transport_of(&mut guest, &this)?, CborChange::from(change));
     let committed = call.perform_write(|revision| async move {
-        contract::commit(&revision, change.into(), WriteOptions { expire: time(expire), tags: &tags }).await
+        if let CborChange::Set(value) = &mut change {
+            transport.receive(revision.cache(), value).await;
+        }
+        let mut committed = contract::commit(&revision, change, WriteOptions { expire: time(expire), tags: &tags }).await?;
+        if let Committed::Conflict(Some(value)) = &mut committed {
+            transport.send(revision.cache(), value, Fidelity::Bytes).await;
+        }
+        Ok(committed)
     });
     Ok(match committed.await? {
         Committed::Done => CommitOutcome::Done,
@@ -312,7 +371,7 @@ async fn commit(
 }
 
 fn require_held(
-    guest: &BellwetherCtxView<'_>,
+    guest: &mut BellwetherCtxView<'_>,
     (this, guard): (Resource<RevisionEntry>, Resource<GuardEntry>),
 ) -> wasmtime::Result<()> {
     guest.native(&this)?.require_held(&guest.shared(&guard)?);
@@ -328,9 +387,12 @@ async fn apply(
 ) -> Result<Applied, Failure> {
     let value = if let Operation::SetIfAbsent(value) = &operation { value.len() } else { 0 };
     let call = Call::begin(&mut guest, &this, key.len() + value + size(content.as_ref()) + text_sizes(&tags))?;
+    let (transport, mut operation) = (transport_of(&mut guest, &this)?, CborOperation::from(operation));
     let applied = call.perform_write(|cache| async move {
-        contract::apply(&cache, &key, content.as_deref(), operation.into(), WriteOptions { expire: time(expire), tags: &tags })
-            .await
+        if let CborOperation::SetIfAbsent(value) = &mut operation {
+            transport.receive(&cache, value).await;
+        }
+        contract::apply(&cache, &key, content.as_deref(), operation, WriteOptions { expire: time(expire), tags: &tags }).await
     });
     Ok(applied.await?.into())
 }
@@ -374,8 +436,19 @@ async fn fill(
     let call = guest.with(|view| Call::on(&view, Arc::clone(&vacancies), bytes));
     // If the call is refused, the vacancies never see their values, and have to be told.
     let call = call.inspect_err(|refusal| vacancies.iter().for_each(|vacancy| vacancy.not_shared(refusal)))?;
+    // The vacancies can be those of several caches.
+    let mut as_json = Vec::new();
+    for (position, (vacancy, _)) in values.iter().enumerate() {
+        as_json.extend((transport_of(&mut guest, vacancy)? == Transport::CborOrJson).then_some(position));
+    }
     let fillings = call.perform(|vacancies| async move {
-        let fills: Vec<_> = vacancies.iter().zip(values).map(|(vacancy, (_, value))| (&**vacancy, Bytes::from(value))).collect();
+        let mut fills: Vec<_> =
+            vacancies.iter().zip(values).map(|(vacancy, (_, value))| (&**vacancy, Bytes::from(value))).collect();
+        for position in as_json {
+            if let Some((vacancy, value)) = fills.get_mut(position) {
+                Transport::CborOrJson.receive(vacancy.cache(), value).await;
+            }
+        }
         Ok(contract::fill(&fills, WriteOptions { expire: time(expire), tags: &tags }).await)
     });
     Ok(fillings.await?.into_iter().map(|filling| filling.map(Into::into).map_err(|error| guest.told(error))).collect())

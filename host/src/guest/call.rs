@@ -11,6 +11,7 @@ use super::interface::Caller;
 use super::quota::{CallShare, Share};
 use super::rights::Granted;
 use super::view::BellwetherCtxView;
+use crate::cache::transport::Transport;
 use crate::error::{Error, Limit};
 use crate::lock::overload::call::record_effect;
 
@@ -19,6 +20,8 @@ use crate::lock::overload::call::record_effect;
 pub struct Entry<N> {
     native: Arc<N>,
     share: Share,
+    /// Only caches, vacancies and revisions have values.
+    pub(super) transport: Transport,
 }
 
 impl<N> Entry<N> {
@@ -147,7 +150,9 @@ impl BellwetherCtxView<'_> {
         native: Arc<N>,
         reserved: Share,
     ) -> Result<Resource<Entry<N>>, Failure> {
-        self.table.push(Entry { native, share: reserved }).map_err(|why| Failure::Trap(why.into()))
+        self.table
+            .push(Entry { native, share: reserved, transport: Transport::default() })
+            .map_err(|why| Failure::Trap(why.into()))
     }
 
     /// The native object of a resource.

@@ -63,14 +63,14 @@ impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
     pub(super) fn plain_function<P, R>(
         &mut self,
         name: &str,
-        function: fn(&BellwetherCtxView<'_>, P) -> wasmtime::Result<R>,
+        function: fn(&mut BellwetherCtxView<'_>, P) -> wasmtime::Result<R>,
     ) -> wasmtime::Result<()>
     where
         P: ComponentNamedList + Lift + 'static,
         R: ComponentNamedList + Lower + 'static,
     {
         self.instance.func_wrap(name, move |mut store: StoreContextMut<'_, T>, arguments| {
-            function(&store.data_mut().bellwether(), arguments)
+            function(&mut store.data_mut().bellwether(), arguments)
         })
     }
 

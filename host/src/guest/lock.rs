@@ -109,7 +109,7 @@ async fn adopt(mut guest: Caller<'_>, this: Resource<LockEntry>, token: String) 
     guest.with(|mut view| view.insert(guard, reserved))
 }
 
-fn fence(guest: &BellwetherCtxView<'_>, (this,): (Resource<GuardEntry>,)) -> wasmtime::Result<(u64,)> {
+fn fence(guest: &mut BellwetherCtxView<'_>, (this,): (Resource<GuardEntry>,)) -> wasmtime::Result<(u64,)> {
     Ok((guest.native(&this)?.fence(),))
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn stage(number: usize, start: &str) -> Vec<u8> {
                 (canon lift (core func $i "empty") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
             (func $deserialize (param "bytes" (list u8)) (result (result (list u8) (error string)))
                 (canon lift (core func $i "empty") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
-            (instance (export "bellwether:core/serializer@1.3.0")
+            (instance (export "bellwether:core/serializer@1.4.0")
                 (export "serialize" (func $serialize)) (export "deserialize" (func $deserialize))))"#
     );
     wat::parse_str(text).unwrap()
@@ -162,7 +162,7 @@ fn plugin_is_refused_unloaded_if_no_export_can_wait_for_its_import() {
         )
     };
     let composed = format!(r#"(component $c {}) (instance (export "a:b/c") (instantiate $c))"#, export("async"));
-    let (lock, clock) = ("bellwether:core/lock@1.3.0", "wasi:clocks/monotonic-clock@0.3.0");
+    let (lock, clock) = ("bellwether:core/lock@1.4.0", "wasi:clocks/monotonic-clock@0.3.0");
     for (import, exports, is_refused) in [
         (lock, export(""), true),
         (lock, export("") + r#"(component (import "f" (func $f)) (export "g" (func $f)))"#, true),

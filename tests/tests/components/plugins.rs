@@ -208,11 +208,11 @@ async fn plugin_that_does_not_fit_is_refused_with_both_types() {
     let why = tenant.load_plugin::<wit::Rule>(&PLUGIN[..]).await.err().unwrap().to_string();
     assert!(why.contains("price"), "the platform's import is missing: {why}");
 
-    let waits = r#"(component (import "bellwether:core/lock@1.3.0" (instance (export "wait" (func async)))))"#;
+    let waits = r#"(component (import "bellwether:core/lock@1.4.0" (instance (export "wait" (func async)))))"#;
     let why = tenant.load_plugin_with::<wit::Rule>(&plugins, wat::parse_str(waits).unwrap()).await.err().unwrap().to_string();
-    assert!(why.contains("could not wait") && why.contains("`bellwether:sync@1.3.0`"), "{why}");
+    assert!(why.contains("could not wait") && why.contains("`bellwether:sync@1.4.0`"), "{why}");
 
-    for old in [waits.replace("1.3.0", "0.2.1"), waits.replace("1.3.0", "0.2.1").replace(" async", "")] {
+    for old in [waits.replace("1.4.0", "0.2.1"), waits.replace("1.4.0", "0.2.1").replace(" async", "")] {
         let why = tenant.load_plugin_with::<wit::Rule>(&plugins, wat::parse_str(old).unwrap()).await.err().unwrap().to_string();
         assert!(why.contains("rebuild it"), "{why}");
     }

@@ -1,6 +1,6 @@
 ;; A plugin with exceptions and objects. The tests put their code in the place of the word in capitals.
 (component
-  (import "bellwether:sync/lock@1.3.0" (instance $locks
+  (import "bellwether:sync/lock@1.4.0" (instance $locks
     (export "extension" (type $extension (sub resource)))
     (export "lock" (type $lock (sub resource)))
     (export "guard" (type $guard (sub resource)))

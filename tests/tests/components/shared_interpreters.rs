@@ -87,7 +87,7 @@ impl Interpreter {
                     (instantiate $library (with "env" (instance $snapshot)) (with "adapter" (instance $renamed))))
                 (func $serialize (param "value" (list u8)) {lift})
                 (func $deserialize (param "bytes" (list u8)) {lift})
-                (instance (export "bellwether:core/serializer@1.3.0")
+                (instance (export "bellwether:core/serializer@1.4.0")
                     (export "serialize" (func $serialize)) (export "deserialize" (func $deserialize)))
                 {in_component})"#
         );

@@ -174,7 +174,7 @@ async fn stage_can_have_objects_and_exceptions_within_its_limits() {
         (func $run (param "value" (list u8)) (result (result (list u8) (error string)))
             (canon lift (core func $i "run") (memory $memory) (realloc $realloc)))
         (instance $stage (export "serialize" (func $run)) (export "deserialize" (func $run)))
-        (export "bellwether:core/serializer@1.3.0" (instance $stage)))"#;
+        (export "bellwether:core/serializer@1.4.0" (instance $stage)))"#;
     for fresh in [false, true] {
         let limits = StageLimits { memory: 4 << 20, fresh, ..limits() };
         let stage = ENGINE.load("objects", &wat::parse_str(text).unwrap(), limits).unwrap().serializer().unwrap();
@@ -457,17 +457,17 @@ fn component_that_is_no_stage_is_rejected_with_a_reason() {
         ("text", b"#!/bin/sh\n".to_vec(), vec!["is not WebAssembly"]),
         ("a core module", b"\0asm\x01\0\0\0".to_vec(), vec!["core WebAssembly module", "wasm-tools component new"]),
         ("half a component", truncated.to_vec(), vec!["is damaged or cut off"]),
-        ("an empty component", b"\0asm\x0d\0\x01\0".to_vec(), vec!["exports no stage", "bellwether:core/serializer@1.3.0"]),
+        ("an empty component", b"\0asm\x0d\0\x01\0".to_vec(), vec!["exports no stage", "bellwether:core/serializer@1.4.0"]),
         (
             "another export",
             exporting("wasi:cli/run@0.3.0"),
-            vec!["exports no stage", "bellwether:core/identity@1.3.0", "bellwether:core/compressor@1.3.0"],
+            vec!["exports no stage", "bellwether:core/identity@1.4.0", "bellwether:core/compressor@1.4.0"],
         ),
-        ("a stage with no functions", exporting("bellwether:core/serializer@1.3.0"), vec!["differs from the WIT", "serialize"]),
+        ("a stage with no functions", exporting("bellwether:core/serializer@1.4.0"), vec!["differs from the WIT", "serialize"]),
         (
             "imports",
-            importing(&["bellwether:core/lock@1.3.0", "wasi:random/random@0.2.3", "wasi:http/types@0.2.3"]),
-            vec!["imports bellwether:core/lock@1.3.0, wasi:http/types@0.2.3, which stages cannot import"],
+            importing(&["bellwether:core/lock@1.4.0", "wasi:random/random@0.2.3", "wasi:http/types@0.2.3"]),
+            vec!["imports bellwether:core/lock@1.4.0, wasi:http/types@0.2.3, which stages cannot import"],
         ),
     ] {
         let error = ENGINE.load("the-stage", &wasm, limits()).unwrap_err();

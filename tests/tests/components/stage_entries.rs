@@ -127,7 +127,7 @@ fn plain_serializer(version: &str) -> Vec<u8> {
 #[tokio::test]
 async fn stages_of_every_contract_load_with_their_settings() {
     let engine = StageEngine::new(&StageEngineOptions { code_cache: code_cache(), reserved: 0 }).unwrap();
-    for version in ["0.2.0", "0.2.1", "1.0.0", "1.3.0", "1.99.0"] {
+    for version in ["0.2.0", "0.2.1", "1.0.0", "1.3.0", "1.4.0", "1.99.0"] {
         let component = engine.load("plain", &plain_serializer(version), StageLimits::default()).unwrap();
         let stages = Stages::builtin().with_serializer("plain", component.serializer().unwrap()).unwrap();
         let cache =

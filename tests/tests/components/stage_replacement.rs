@@ -81,9 +81,9 @@ fn build(number: u8) -> Vec<u8> {
                 (memory (core memory $i "memory")) (realloc (core func $i "realloc")) (post-return (core func $i "done"))))
             (func $decompressed (type $decompress) (canon lift (core func $i "decompress")
                 (memory (core memory $i "memory")) (realloc (core func $i "realloc")) (post-return (core func $i "done"))))
-            (instance (export "bellwether:core/serializer@1.3.0")
+            (instance (export "bellwether:core/serializer@1.4.0")
                 (export "serialize" (func $serialize)) (export "deserialize" (func $deserialize)))
-            (instance (export "bellwether:core/compressor@1.3.0")
+            (instance (export "bellwether:core/compressor@1.4.0")
                 (export "compress" (func $compressed)) (export "decompress" (func $decompressed)))
         )"#
     );
@@ -176,7 +176,7 @@ fn schema(change: &str) -> Wasm {
                 (canon lift (core func $i "write") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
             (func $read (type $run)
                 (canon lift (core func $i "read") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
-            (instance (export "bellwether:core/serializer@1.3.0") (export "serialize" (func $write)) (export "deserialize" (func $read))))"#
+            (instance (export "bellwether:core/serializer@1.4.0") (export "serialize" (func $write)) (export "deserialize" (func $read))))"#
     );
     Wasm::named("schema", wat::parse_str(text).unwrap())
 }

@@ -35,7 +35,7 @@ const COMPOSED: &str = r#"(component
         (func (export "deserialize") (type $call) (canon lift (core func $i "trap") (memory $memory) (realloc $realloc)))
         (core func (canon waitable-set.new)))
     (instance $stage (instantiate $inner (with "wait" (func $clock "wait-for"))))
-    (export "bellwether:core/serializer@1.3.0" (instance $stage)))"#;
+    (export "bellwether:core/serializer@1.4.0" (instance $stage)))"#;
 
 fn engine(code_cache: CodeCache) -> StageEngine {
     StageEngine::new(&StageEngineOptions { code_cache, reserved: 4 }).unwrap()

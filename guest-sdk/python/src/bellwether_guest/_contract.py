@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-VERSION = "1.3.0"
+VERSION = "1.4.0"
 
 INCLUDE = f"`include bellwether:sync/imports@{VERSION};`"
 

@@ -1,4 +1,4 @@
-"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.3.0`."""
+"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.4.0`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The records and variants of `bellwether:sync@1.3.0` that the SDK uses, for `_memory`, which has no generated bindings.
+"""The records and variants of `bellwether:sync@1.4.0` that the SDK uses, for `_memory`, which has no generated bindings.
 
 They have the names that componentize-py gives them.
 """

@@ -34,7 +34,7 @@ export function bundleOptions({ optionalHttp = false, emptyModules = [], setting
     hasEnvironment ? ["wasi-environment"] : [],
   ];
   return {
-    // The host provides what imports like "bellwether:sync/lock@1.3.0" name, and the platform the other interfaces of its world.
+    // The host provides what imports like "bellwether:sync/lock@1.4.0" name, and the platform the other interfaces of its world.
     external: [/^(bellwether|wasi):/, ...modules.keys()],
     resolve: { conditionNames: [...conditions.flat(), "import", "default"] },
     // The engine of the component knows numbers such as `200n`.

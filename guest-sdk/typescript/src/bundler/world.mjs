@@ -4,7 +4,7 @@ import { globSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 
 /** The version that `component-host.ts` imports. */
-const CONTRACT = "1.3.0";
+const CONTRACT = "1.4.0";
 
 /**
  * The declaration of each module by its name, and that of the world, whose comments name its imports and exports.

@@ -7,7 +7,7 @@ import type * as wit from "../host";
 import { limit } from "./rate-limits";
 import { type Access, type Origin, apply, revise } from "./revisions";
 import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, deleting, refuse, store, timeOf } from "./store";
-import { checkValue, valueFormOf } from "./values";
+import { checkValue, preferringJson, received, valueFormOf } from "./values";
 
 const MAX_TAGS = 16;
 const MAX_TAG = 128;
@@ -38,6 +38,8 @@ class Cache implements wit.Cache {
   readonly #expire: bigint | undefined;
   readonly #computedExpire: bigint | undefined;
   readonly #herd: { herdTimeout: bigint; extendTimeout: bigint } | undefined;
+  /** What a call gets for a stored value. */
+  #send = (cbor: Uint8Array) => cbor;
 
   constructor(name: string, { version = "", expire, herd, identity, serializer }: wit.CacheOptions) {
     this.#name = name;
@@ -58,11 +60,15 @@ class Cache implements wit.Cache {
     return this.#form;
   }
 
+  useJson(): void {
+    this.#send = preferringJson;
+  }
+
   get(keys: string[], { content }: wit.EntryOptions): wit.Result<wit.Reading>[] {
     this.#checkKeys(keys, content);
     const readings = keys.map((key) => this.#read(this.#entry(key, content)));
     checkBatchBytes(readings.flatMap((reading) => (reading.tag === "hit" ? [reading.val] : [])));
-    return readings.map((val) => ({ tag: "ok", val }));
+    return readings.map((val) => ({ tag: "ok", val: val.tag === "hit" ? { tag: "hit", val: this.#send(val.val) } : val }));
   }
 
   lookup(keys: string[], { content, wait, tags, unreadable }: wit.LookupOptions): wit.Outcome[] {
@@ -76,18 +82,19 @@ class Cache implements wit.Cache {
       const unstored = (): wit.Outcome => ({ tag: "vacant", val: this.#vacancy({ cache: this.#name, key }, undefined) });
       if (isUnstored) return unstored();
       const entry = this.#entry(key, content);
-      if (entry.value !== undefined && unreadable.length > 0 && unreadable.includes(crc32(entry.value.cbor))) {
+      if (entry.value !== undefined && unreadable.length > 0 && unreadable.includes(crc32(this.#send(entry.value.cbor)))) {
         if (entry.value.isComputed || !isCounter(entry.value.cbor, this.#form)) remove(entry);
         else if (wait.tag === "forever") return unstored();
         else fail(failure("corrupt", `the counter ${JSON.stringify(key)} has another type than the caller expects: read it as an integer`));
       }
       if (isDue(entry)) return { tag: "vacant", val: this.#vacancy(entry, this.#claim(entry, tags)) };
-      if (entry.value !== undefined) return { tag: "hit", val: entry.value.cbor };
+      if (entry.value !== undefined) return { tag: "hit", val: this.#send(entry.value.cbor) };
       return entry.failure === undefined ? { tag: "busy" } : { tag: "failed", val: entry.failure.why };
     });
   }
 
-  set(entries: [string, Uint8Array][], { content, expire, tags }: wit.EntryOptions & wit.FillOptions): void {
+  set(given: [string, Uint8Array][], { content, expire, tags }: wit.EntryOptions & wit.FillOptions): void {
+    const entries = given.map(([key, value]) => [key, received(value)] as const);
     // A batch with one bad entry stores nothing.
     this.#checkKeys(entries.map(([key]) => key), content);
     checkOptions({ expire, tags });
@@ -157,9 +164,10 @@ class Cache implements wit.Cache {
     return {
       form: this.#form,
       read,
+      send: this.#send,
       check: checkOptions,
       hasExpiry: this.#expire !== undefined,
-      write: (cbor, options, origin, old) => this.#write(read(), cbor, options, origin, old),
+      write: (value, options, origin, old) => this.#write(read(), received(value), options, origin, old),
       remove: () => remove(read()),
     };
   }
@@ -217,13 +225,13 @@ class Cache implements wit.Cache {
   #vacancy(entry: Entry, claim: Entry["claim"]): Vacancy {
     const isValid = () => claim !== undefined && entry.claim === claim;
     return {
-      fill: (cbor, { expire, tags }) => {
+      fill: (value, { expire, tags }) => {
         if (claim === undefined) return "without-store";
         checkAvailable();
         if (!isValid() || claim.isVoided === true || tags.some((tag) => claim.invalidated.has(tag))) return "outdated";
         const options = { expire: expire ?? this.#computedExpire, tags: [...claim.tags, ...tags] };
         const hasDefaultExpiry = options.expire !== expire;
-        this.#write(entry, cbor, options, { hasStalePeriod: !hasDefaultExpiry, isComputed: true, hasDefaultExpiry });
+        this.#write(entry, received(value), options, { hasStalePeriod: !hasDefaultExpiry, isComputed: true, hasDefaultExpiry });
         return "stored";
       },
       // As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error.

@@ -20,6 +20,7 @@ export interface Access {
   readonly form: wit.ValueForm;
   readonly hasExpiry: boolean;
   read(): Entry;
+  send(cbor: Uint8Array): Uint8Array;
   check(options: wit.FillOptions): void;
   /** The entry keeps the expiry of `old`, if that is given. */
   write(cbor: Uint8Array, options: wit.FillOptions, origin: Origin, old: Entry["value"]): void;
@@ -41,7 +42,7 @@ export function revise(access: Access): [Uint8Array | undefined, wit.Revision] {
       if (entry.value === seen.value && entry.writes === seen.writes) return perform(access, entry.value, change, options);
       if (++conflicts >= MAX_CONFLICTS) fail(failure("unavailable", "the entry keeps changing: do not write it in the function of `update`"));
       [seen, isOpen] = [{ ...entry }, true];
-      return { tag: "conflict", val: entry.value?.cbor };
+      return { tag: "conflict", val: entry.value && access.send(entry.value.cbor) };
     },
     requireHeld(given) {
       guard = given;
@@ -50,7 +51,7 @@ export function revise(access: Access): [Uint8Array | undefined, wit.Revision] {
       isOpen = false;
     },
   };
-  return [seen.value?.cbor, revision];
+  return [seen.value && access.send(seen.value.cbor), revision];
 }
 
 export function apply(access: Access, operation: wit.Operation, options: wit.FillOptions): wit.Applied {

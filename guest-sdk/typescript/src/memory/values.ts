@@ -1,8 +1,10 @@
-// The values that a host refuses with its default settings.
+// The values that a host converts, and those that it refuses with its default settings.
 
-import { fail, failure } from "../calls";
-import { Simple, Tagged, decodeItem } from "../cbor";
+import { fail, failure, orUndefined } from "../calls";
+import { Simple, Tagged, cborOfJson, decodeItem } from "../cbor";
+import { isSameBytes } from "../cbor-items";
 import type { Stage, ValueForm } from "../host";
+import { bytesOfJson, isJson, jsonOf, textOfJson } from "../json";
 import { checkLimit, refuse } from "./store";
 
 const MAX_VALUE = 16 * 2 ** 20;
@@ -12,6 +14,17 @@ const MAX_JSON_DEPTH = 127;
 export function valueFormOf(serializer: Stage): ValueForm {
   if (serializer.tag === "none") return "bytes";
   return serializer.tag === "named" && serializer.val === "json" ? "json" : "any";
+}
+
+/** The CBOR of a value that a call has given. */
+export function received(value: Uint8Array): Uint8Array {
+  return isJson(value) ? cborOfJson(textOfJson(value)) : value;
+}
+
+/** A stored value as a handle gets it after `useJson`. */
+export function preferringJson(cbor: Uint8Array): Uint8Array {
+  const json = jsonOf(orUndefined(() => decodeItem(cbor)));
+  return json !== undefined && isSameBytes(cborOfJson(json), cbor) ? bytesOfJson(json) : cbor;
 }
 
 export function checkValue(form: ValueForm, cbor: Uint8Array): void {

@@ -28,7 +28,9 @@ export function itemsOf(value: unknown): unknown[] | undefined {
 export function objectsOf(value: unknown, found = new Set<object>()): Set<object> {
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || found.has(value)) return found;
   found.add(value);
-  for (const part of itemsOf(value) ?? Object.values(value)) objectsOf(part, found);
+  const parts: unknown[] = Array.isArray(value) ? value : (itemsOf(value) ?? Object.values(value));
+  // A component interprets this, so a leaf costs no call and no iterator.
+  for (let at = 0; at < parts.length; at++) if (typeof parts[at] === "object") objectsOf(parts[at], found);
   return found;
 }
 

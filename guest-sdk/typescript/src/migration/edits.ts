@@ -2,7 +2,7 @@
 
 import { isSameData } from "../comparison";
 import { type Copy, type Parse, fieldsOf, isRecord, itemsOf, meaningOf } from "./data";
-import { type Fate, type Field, fatesOf } from "./ignored";
+import { type Fate, type Field, type IsReading, fatesOf } from "./ignored";
 import { originsOf } from "./origins";
 import { replacedVariants } from "./variants";
 
@@ -19,19 +19,47 @@ export interface Edits {
 /** Decides about a stored field that the parsed map lacks. */
 type Decide = (field: Field, parsedOwner: unknown) => Fate;
 
-/** `before` is what `parse` has made of `stored`, and `after` what the function has made of that. */
-export function editsOf(parse: Parse, stored: Copy, before: Copy, after: Copy, keepsRead: boolean): Edits | undefined {
+/** `before` is what `parse` has made of `stored`, and `after` what the function has made of that. `isBefore` recognizes the first. */
+export function editsOf(parse: Parse, stored: Copy, before: Copy, after: Copy, keepsRead: boolean, isBefore?: IsReading): Edits | undefined {
   const [old, parsed] = [stored(), before()];
   const missing = new Map<Field, unknown>();
-  const edits = compare(old, parsed, (field, parsedOwner) => (missing.set(field, parsedOwner), "ignored"));
+  let edits: Edits | undefined;
+  if (!onlyLacksFields(old, parsed, missing)) {
+    missing.clear();
+    edits = compare(old, parsed, (field, parsedOwner) => (missing.set(field, parsedOwner), "ignored"));
+  }
   if (missing.size === 0) return edits;
   const replaced = replacedVariants(parse, parsed, before, after);
   const dropped = new Map<object, Map<unknown, Fate>>();
-  for (const [field, found] of fatesOf([...missing.keys()], parse, old, stored, keepsRead)) {
-    const fate = replaced.has(missing.get(field)) ? "used" : found;
+  const fates = fatesOf([...missing.keys()], parse, old, stored, keepsRead, isBefore);
+  if (replaced.size + fates.size === 0) return edits;
+  for (const [field, parsedOwner] of missing) {
+    const fate = replaced.has(parsedOwner) ? "used" : (fates.get(field) ?? "ignored");
     if (fate !== "ignored") dropped.set(field.owner, (dropped.get(field.owner) ?? new Map<unknown, Fate>()).set(field.key, fate));
   }
   return dropped.size === 0 ? edits : compare(old, parsed, ({ owner, key }) => dropped.get(owner)?.get(key) ?? "ignored");
+}
+
+/** The usual case of `compare`, in a fraction of its time: both are the same plain data, except for the fields that it adds to `missing`. */
+function onlyLacksFields(stored: unknown, parsed: unknown, missing: Map<Field, unknown>): boolean {
+  if (Array.isArray(stored)) {
+    if (!Array.isArray(parsed) || stored.length !== parsed.length) return false;
+    for (let at = 0; at < stored.length; at++) {
+      if ((stored[at] !== parsed[at] || stored[at] === 0) && !onlyLacksFields(stored[at], parsed[at], missing)) return false;
+    }
+    return true;
+  }
+  if (!isRecord(stored) || !isRecord(parsed)) return Object.is(stored, parsed);
+  const keys = Object.keys(stored);
+  let shared = 0;
+  for (let at = 0; at < keys.length; at++) {
+    const key = keys[at] as string;
+    const part = stored[key];
+    if (!Object.hasOwn(parsed, key)) missing.set({ owner: stored, key, isCopied: false }, parsed);
+    else if ((part === parsed[key] && part !== 0) || onlyLacksFields(part, parsed[key], missing)) shared++;
+    else return false;
+  }
+  return shared === Object.keys(parsed).length;
 }
 
 function compare(stored: unknown, parsed: unknown, decide: Decide): Edits | undefined {

@@ -16,6 +16,9 @@ export interface Field {
 /** What `parse` does with a field that it does not return. */
 export type Fate = "ignored" | "used" | "unclear";
 
+/** Whether a result of `parse` is certainly the one for the whole stored value. That saves a run of `parse`. */
+export type IsReading = (value: unknown) => boolean;
+
 /** Parses a copy. `prepare` first gets a function that finds the objects of the stored value in that copy. */
 type Trial = (prepare: (twinOf: (owner: object) => object) => void) => unknown;
 
@@ -28,8 +31,11 @@ const MAX_EFFECTS = { unread: 64, read: 8 };
 /** The name of a field that no program knows. */
 const PROBE = "bellwether:probe";
 
-/** With `keepsRead`, a field that is read without effect counts as ignored. An unknown value of an enum can be one. */
-export function fatesOf(fields: Field[], parse: Parse, stored: unknown, copy: Copy, keepsRead: boolean): Map<Field, Fate> {
+/**
+ * A field that the result lacks is ignored. With `keepsRead`, so is a field that is read without effect. An unknown value of an enum can be
+ * one.
+ */
+export function fatesOf(fields: Field[], parse: Parse, stored: unknown, copy: Copy, keepsRead: boolean, isWhole?: IsReading): Map<Field, Fate> {
   const places = new Map(Array.from(objectsOf(stored), (object, at) => [object, at]));
   const trial: Trial = (prepare) => {
     const value = copy();
@@ -37,11 +43,13 @@ export function fatesOf(fields: Field[], parse: Parse, stored: unknown, copy: Co
     prepare((owner) => twins[places.get(owner) ?? -1] ?? {});
     return parse(value);
   };
+  const hasEffect = effectTest(trial, isWhole);
+  // The usual case: a later release has added fields.
+  if (keepsRead && !fields.some(({ isCopied }) => isCopied) && !hasEffect(fields)) return new Map();
   const uses = usesOf(fields, trial);
   const blind = blindUsesOf(new Set(Array.from(uses.keys(), ({ owner }) => owner)), trial);
   const isRead = (field: Field) => (uses.get(field) ?? 0) > (blind.get(field.owner) ?? 0);
   const fates = new Map(fields.map((field): [Field, Fate] => [field, "used"]));
-  const hasEffect = effectTest(trial);
   const sort = (some: Field[], limit: number) => {
     const open = [byName(some)];
     for (let names = open.pop(), effects = 0; names?.length; names = open.pop()) {
@@ -94,10 +102,13 @@ function blindUsesOf(owners: Set<object>, trial: Trial): Map<object, number> {
 }
 
 /** Tests whether `parse` has another result without some fields. No getter sees `in`, or what happens to a copy. */
-function effectTest(trial: Trial): (fields: Field[]) => boolean {
+function effectTest(trial: Trial, isWhole: IsReading | undefined): (fields: Field[]) => boolean {
   const without = (some: Field[]) => trial((twinOf) => some.forEach(({ owner, key }) => remove(twinOf(owner), key)));
   let expected: unknown;
-  return (fields) => !isSameReading((expected ??= without([])), without(fields), () => without([]));
+  return (fields) => {
+    const found = without(fields);
+    return !isWhole?.(found) && !isSameReading((expected ??= without([])), found, () => without([]));
+  };
 }
 
 function byName(fields: Field[]): Field[][] {

@@ -14,9 +14,20 @@ interface Extra {
 /** Returns objects of `parsed`, which is a copy of `before`. */
 export function replacedVariants(parse: Parse, parsed: unknown, before: Copy, after: Copy): Set<unknown> {
   // Most updates keep the keys of each object, and one copy shows that.
-  const result = after();
-  if (extrasOf(parsed, result, []).length + extrasOf(result, parsed, []).length === 0) return new Set();
+  if (haveSameKeys(parsed, after())) return new Set();
   return new Set([...stripped(parse, before, after), ...stripped(parse, after, before)].map(({ path }) => partAt(parsed, path)));
+}
+
+/** It skips lists, as `extrasOf` does. False may also stand for another order of the keys, or for a `Map`. */
+function haveSameKeys(one: unknown, other: unknown): boolean {
+  if (!isRecord(one) || !isRecord(other)) return !(one instanceof Map || other instanceof Map);
+  const keys = Object.keys(one);
+  const others = Object.keys(other);
+  for (let at = 0; at < keys.length; at++) {
+    const key = keys[at] as string;
+    if (key !== others[at] || (typeof one[key] === "object" && !haveSameKeys(one[key], other[key]))) return false;
+  }
+  return keys.length === others.length;
 }
 
 /** The fields that `parse` returns as a part of `source`, but not as a part of `target`. */

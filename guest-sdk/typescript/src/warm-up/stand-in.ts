@@ -23,8 +23,8 @@ const HANDLE = 0;
 const PAD = 0;
 
 export function createStandIn(): StandIn {
-  // The CBOR of `40` and of `{ name: "a" }`. The encoder would enlarge a component that has only locks.
-  const values = [Uint8Array.of(0x18, 40), Uint8Array.of(0xa1, 0x64, 0x6e, 0x61, 0x6d, 0x65, 0x61, 0x61)];
+  // The CBOR of `40`, and an object as JSON. The encoder would enlarge a component that has only locks.
+  const values = [Uint8Array.of(0x18, 40), new TextEncoder().encode('\x1e{"name":"a"}')];
   // A memory of its own keeps the warm-up out of the engine's heap, which would free those blocks in each instance.
   const buffer = new ArrayBuffer(MEMORY_SIZE);
   let end = 8;
@@ -58,6 +58,7 @@ export function createStandIn(): StandIn {
   const imports: Record<string, () => unknown> = {
     "cache.open": inTurn([OK, HANDLE]),
     "cache.valueForm": () => 0,
+    "cache.useJson": () => undefined,
     "cache.get": inTurn(...values.map((value) => [OK, [[OK, HIT, value]]])),
     "cache.lookup": inTurn(...values.flatMap((value) => [[OK, [[HIT, value]]], [OK, [[VACANT, HANDLE]]]])),
     "cache.set": inTurn([OK, Uint8Array.of(1)]),

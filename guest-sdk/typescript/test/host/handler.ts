@@ -1,11 +1,13 @@
 // What the tests on a real host call. It is an HTTP handler, so that one build serves for the cases and for `serve`.
 
 import { decode, encodeContent, encodeValue, hasExactForm } from "../../src/cbor";
+import { host } from "../../src/component-host";
 import type { ExecutionContext, Handler, Settings } from "../../src/http";
 import { Cache, setting, withLock } from "../../src/index";
 import { equal } from "../assert";
 import { variable } from "../build/node_modules/early/variable.js";
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { jsonCases } from "../json-cases";
 import { perform } from "../parity/call";
 import { DIFFERENT_CALLS } from "../parity/differences";
 import { CALLS } from "../parity/index";
@@ -14,7 +16,7 @@ import { STORED_FORMS, bytesOf, hexOf } from "../stored-forms";
 import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 
-const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...UPDATE_CASES, ...UPDATE_OUTAGE_CASES, ...REFUSAL_CASES };
+const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...jsonCases(host), ...UPDATE_CASES, ...UPDATE_OUTAGE_CASES, ...REFUSAL_CASES };
 const counters = new Cache<number>("counters");
 let requests = 0;
 

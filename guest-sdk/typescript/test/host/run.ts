@@ -10,7 +10,9 @@ import { type AddressInfo, createServer } from "node:net";
 import { text } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 
+import { host as memory } from "../../src/memory/index";
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { jsonCases } from "../json-cases";
 import { perform } from "../parity/call";
 import { DIFFERENCES, DIFFERENT_CALLS, HOST_DIFFERENCES } from "../parity/differences";
 import { makeGiven } from "../parity/given";
@@ -103,7 +105,7 @@ after(web.stop);
 
 for (const name of Object.keys(CASES)) test(name, () => runCase(name));
 
-for (const name of Object.keys(HAS_OWN_OPTIONS ? {} : { ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
+for (const name of Object.keys(HAS_OWN_OPTIONS ? {} : { ...jsonCases(memory), ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
 
 test("engine reads and writes the stored forms", async () => assert.equal(await get("/forms"), "passed"));
 

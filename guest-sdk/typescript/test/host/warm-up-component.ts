@@ -2,7 +2,7 @@
 
 import { hooks } from "./warm-up-hooks";
 
-import { Cache as Bindings } from "bellwether:sync/cache@1.3.0";
+import { Cache as Bindings } from "bellwether:sync/cache@1.4.0";
 
 import { host } from "../../src/component-host";
 import { Cache, RateLimiter, sleep, withErrorText, withLock } from "../../src/index";

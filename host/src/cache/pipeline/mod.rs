@@ -570,19 +570,27 @@ pub(super) fn immediate<'a, T, E>(result: Result<T, E>) -> ReadyOrLater<'a, T, E
     Either::Left(ready(result))
 }
 
-/// Returns a value if it is CBOR. A value so large that the check can take over a millisecond is checked on another thread.
+/// Returns a value if it is CBOR.
 pub(super) fn check_cbor(stages: &Stages, value: Bytes) -> ReadyOrLater<'static, Bytes, CborFault> {
+    work_on(stages, value, |value| cbor::check(&value).map(|()| value))
+}
+
+/// Makes a pass over a value. If that can take over a millisecond, another thread does it.
+pub(super) fn work_on<T: Send + 'static, E: Send + 'static>(
+    stages: &Stages,
+    value: Bytes,
+    work: impl Fn(Bytes) -> Result<T, E> + Copy + Send + 'static,
+) -> ReadyOrLater<'static, T, E> {
     match Handle::try_current() {
         Ok(runtime) if value.len() > LARGE => {
             let result = async move {
-                let checked = value.clone();
-                let checked = run_large(&runtime, move || cbor::check(&checked)).await;
+                let copy = value.clone();
                 // The job fails only if the runtime is shutting down.
-                checked.unwrap_or_else(|_| cbor::check(&value)).map(|()| value)
+                run_large(&runtime, move || work(copy)).await.unwrap_or_else(|_| work(value))
             };
             stages.charged_work(result.boxed()).right_future()
         }
-        _ => immediate(cbor::check(&value).map(|()| value)),
+        _ => immediate(work(value)),
     }
 }
 

@@ -242,7 +242,7 @@ fn all_interfaces(and: &str) -> String {
     PACKAGES.map(|(package, _)| interfaces(package)).join(and)
 }
 
-/// In the form `bellwether:core/{lock,cache}@1.3.0`.
+/// In the form `bellwether:core/{lock,cache}@1.4.0`.
 fn interfaces(package: &str) -> String {
     format!("`{package}/{{{}}}@{CONTRACT_VERSION}`", INTERFACES.join(","))
 }

@@ -24,6 +24,8 @@ pub(super) struct Exports {
     pub(super) compressor: Option<[ComponentExportIndex; 2]>,
     /// The function that takes the settings.
     pub(super) configure: Option<ComponentExportIndex>,
+    /// The function after which the values of the serializer can be JSON.
+    pub(super) use_json: Option<ComponentExportIndex>,
 }
 
 /// The stages of an instance, as functions that can be called.
@@ -61,7 +63,8 @@ impl Exports {
             return Err(no_stage());
         }
         let configure = find("settings").map(|it| it.function("configure")).transpose()?;
-        Ok(Self { identity, serializer, compressor, configure })
+        let use_json = find("json-values").map(|it| it.function("use-json")).transpose()?;
+        Ok(Self { identity, serializer, compressor, configure, use_json })
     }
 
     /// Gives an instance its settings, if it takes any.
@@ -79,6 +82,9 @@ impl Exports {
     /// Loads the functions of an instance, and checks their types.
     pub(super) fn load(&self, store: &mut Store<InstanceState>, instance: &Instance) -> wasmtime::Result<Functions> {
         let mut functions = Functions { identity: None, serializer: None, compressor: None };
+        if let Some(use_json) = &self.use_json {
+            instance.get_typed_func::<(), ()>(&mut *store, use_json)?.call(&mut *store, ())?;
+        }
         if let Some([generate]) = &self.identity {
             functions.identity = Some(Identity { generate: instance.get_typed_func(&mut *store, generate)? });
         }

@@ -12,6 +12,7 @@ use super::instance::{Blueprint, Instance};
 use super::succession;
 use super::tenant_pools::TenantPools;
 use crate::account::Account;
+use crate::cbor::{Fidelity, from_marked_json, is_marked_json, to_marked_json};
 use crate::component_info::ComponentDigest;
 use crate::envelope::Digest;
 use crate::error::{Error, Invalid, StageFault, StageKind};
@@ -25,6 +26,12 @@ const MAX_EXPANSION: u64 = 32 * 1024;
 
 /// The most bytes of a value that a serializer is assumed to take from its settings for one stored byte.
 const MAX_FROM_SETTINGS: usize = 2048;
+
+/// The largest value that a serializer gets as JSON. That takes more memory than CBOR, and a stage has little.
+const MAX_FOR_JSON: usize = 1 << 20;
+
+/// A float of three bytes can have 25 characters with its comma.
+const GROWTH_AS_JSON: usize = 9;
 
 /// A component that exports one or more stages.
 ///
@@ -266,7 +273,8 @@ impl Serializer for Component {
             let settings: usize =
                 build.stage.settings.iter().flat_map(|settings| &settings.0).map(|(_, value)| value.len()).sum();
             let added = (serialized_bytes + 1).saturating_mul(settings.min(MAX_FROM_SETTINGS));
-            value_bytes.saturating_mul(2).saturating_add(added) as u64 > build.stage.limits.output
+            let growth = if build.stage.code.exports.use_json.is_some() { GROWTH_AS_JSON } else { 2 };
+            value_bytes.saturating_mul(growth).saturating_add(added) as u64 > build.stage.limits.output
         })
     }
 
@@ -373,9 +381,11 @@ impl Call for Serialize {
     }
 
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
+        let takes_json = blueprint.code.exports.use_json.is_some() && self.0.len() <= MAX_FOR_JSON;
+        let json = takes_json.then(|| to_marked_json(&self.0, Fidelity::Bytes)).flatten();
         let written = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
             let serializer = functions.serializer.as_ref().ok_or_else(absent)?;
-            Ok(serializer.serialize.call(store, (self.0.clone(),))?.0)
+            Ok(serializer.serialize.call(store, (json.map_or_else(|| self.0.clone(), Bytes::from),))?.0)
         });
         blueprint.check_random(instance);
         written
@@ -394,10 +404,13 @@ impl Call for Deserialize {
     }
 
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
-        blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
+        let (value, is_usable) = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
             let serializer = functions.serializer.as_ref().ok_or_else(absent)?;
             Ok(serializer.deserialize.call(store, (self.0.clone(),))?.0)
-        })
+        });
+        let is_json = |value: &Bytes| blueprint.code.exports.use_json.is_some() && is_marked_json(value);
+        // Malformed JSON stays as it is, and is refused like any other bytes that are no CBOR.
+        (value.map(|value| if is_json(&value) { from_marked_json(&value).map_or(value, Bytes::from) } else { value }), is_usable)
     }
 }
 

@@ -15,6 +15,7 @@ mod computing;
 mod contract;
 mod ends;
 mod floods;
+mod json;
 mod names;
 mod neighbour;
 mod updates;
@@ -24,7 +25,7 @@ mod bindings {
     wit_bindgen::generate!({
         path: "../../../wit",
         world: "guest",
-        with: { "bellwether:core/types@1.3.0/error": crate::contract::Error },
+        with: { "bellwether:core/types@1.4.0/error": crate::contract::Error },
     });
     // Linkers for native targets reject the names of these exports.
     #[cfg(target_family = "wasm")]
@@ -62,6 +63,7 @@ impl bindings::exports::wasi::cli::run::Guest for Hostile {
             ["commit-often", count] => updates::commit_often(count.parse().unwrap()).await,
             ["commit-without-guard"] => updates::commit_without_guard().await,
             ["huge-updates"] => updates::huge_values().await,
+            ["json"] => json::run().await,
             ["extreme-counters"] => updates::extreme_counters().await,
             ["extreme-rates"] => updates::extreme_rates().await,
             ["names"] => names::run().await,

@@ -21,7 +21,7 @@ pub(crate) async fn apply(cache: &Cache, key: &str, operation: Operation, expire
 }
 
 #[track_caller]
-fn assert_refused<T: std::fmt::Debug>(answer: Result<T, Error>, kind: ErrorKind) {
+pub(crate) fn assert_refused<T: std::fmt::Debug>(answer: Result<T, Error>, kind: ErrorKind) {
     let why = answer.unwrap_err();
     assert!(why.kind == kind && !why.may_have_happened, "{why:?}");
 }

@@ -11,7 +11,7 @@ mod bindings {
     #![allow(clippy::pedantic, clippy::allow_attributes_without_reason, reason = "generated code")]
 
     wit_bindgen::generate!({
-        inline: "package test:guest; world guest { include test:plugin/rule@0.1.0; include bellwether:sync/imports@1.3.0; }",
+        inline: "package test:guest; world guest { include test:plugin/rule@0.1.0; include bellwether:sync/imports@1.4.0; }",
         path: ["../../../wit/sync", "wit"],
         world: "test:guest/guest",
         generate_all,

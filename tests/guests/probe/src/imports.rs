@@ -65,6 +65,7 @@ impl Handles {
             "revision.commit" => keep(revision.commit(Change::Set(vec![2]), commit_options(None)).await?),
             "cache.open" => keep(Cache::named("pages")?),
             "cache.value-form" => keep(cache.value_form()),
+            "cache.use-json" => cache.use_json(),
             "cache.get" => assert_eq!(cache.get_one(stored, None).await?, Some(vec![1])),
             "cache.lookup" => keep(cache.lookup_one(new, 0).await?),
             "cache.set" => cache.set_one(new, vec![2]).await?,

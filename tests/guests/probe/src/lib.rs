@@ -24,7 +24,7 @@ mod bindings {
     wit_bindgen::generate!({
         path: "../../../wit",
         world: "guest",
-        with: { "bellwether:core/types@1.3.0/error": crate::contract::Error },
+        with: { "bellwether:core/types@1.4.0/error": crate::contract::Error },
     });
     // Linkers for native targets reject the names of these exports.
     #[cfg(target_family = "wasm")]

@@ -19,9 +19,9 @@ mod bindings {
             package test:misbehaving;
 
             world all-stages {
-                include bellwether:core/identity-stage@1.3.0;
-                include bellwether:core/serializer-stage@1.3.0;
-                include bellwether:core/compressor-stage@1.3.0;
+                include bellwether:core/identity-stage@1.4.0;
+                include bellwether:core/serializer-stage@1.4.0;
+                include bellwether:core/compressor-stage@1.4.0;
             }
         ",
         world: "test:misbehaving/all-stages",

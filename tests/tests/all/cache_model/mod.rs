@@ -73,7 +73,7 @@ fn on_a_cluster(cases: u32) {
 #[test]
 fn model_knows_each_cache_function_of_the_contract() {
     /// These do not access the store.
-    const EXCUSED: [&str; 2] = ["open", "value-form"];
+    const EXCUSED: [&str; 3] = ["open", "value-form", "use-json"];
     let functions = |operation: &Operation| match operation {
         Operation::Set(..) | Operation::SetMany(..) => "set",
         Operation::Get(..) | Operation::GetMany(..) | Operation::GetTogether(_) => "get",

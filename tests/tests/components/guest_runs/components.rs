@@ -60,13 +60,13 @@ async fn error_for_a_missing_export_names_it() {
 async fn error_for_an_unknown_import_names_it() {
     let other = command(r#"(import "wasi:http/types@0.2.0" (instance (export "f" (func))))"#);
     assert_says(&refusal_of_text(&other).await, &["cannot import", "wasi:http/types@0.2.0", "bellwether:core/{types,lock,"]);
-    for unknown in ["lock@1.3.1", "lock@1.4.0", "lock@1.99.0", "lock@2.0.0", "lock@1.0.0-rc.1", "semaphore@1.0.0", "lock"] {
+    for unknown in ["lock@1.4.1", "lock@1.5.0", "lock@1.99.0", "lock@2.0.0", "lock@1.0.0-rc.1", "semaphore@1.0.0", "lock"] {
         let unknown = format!("bellwether:core/{unknown}");
         let text = refusal_of_text(&command(&format!(r#"(import "{unknown}" (instance (export "f" (func))))"#))).await;
-        assert_says(&text, &[&unknown, "this version does not have", "`bellwether:core/{types,lock,cache}@1.3.0`"]);
+        assert_says(&text, &[&unknown, "this version does not have", "`bellwether:core/{types,lock,cache}@1.4.0`"]);
         assert!(!text.contains("bellwether:sync"), "{text}");
     }
-    for version in ["1.0.0", "1.3.0"] {
+    for version in ["1.0.0", "1.3.0", "1.4.0"] {
         let lock = format!("bellwether:core/lock@{version}");
         let text = refusal_of_text(&command(&format!(r#"(import "{lock}" (instance (export "f" (func))))"#))).await;
         assert_says(&text, &[&lock, "cannot import"]);
@@ -82,7 +82,7 @@ async fn guest_of_a_contract_before_1_is_refused_with_the_advice_to_rebuild_it()
             let import = format!(r#"(import "bellwether:{name}" (instance (export "f" (func {kind}))))"#);
             let bytes = wat::parse_str(command(&import)).unwrap();
             for loaded in [tenant.load(bytes.clone()).await, tenant.load_with(&functions, bytes).await] {
-                assert_says(&loaded.unwrap_err().to_string(), &[name, "rebuild it", "{types,lock,cache}@1.3.0"]);
+                assert_says(&loaded.unwrap_err().to_string(), &[name, "rebuild it", "{types,lock,cache}@1.4.0"]);
             }
         }
     }
@@ -123,14 +123,14 @@ async fn synchronous_command_runs_unless_it_has_to_wait() {
     assert!(guest.run(GuestRun::default()).await.unwrap().success());
 
     let waits = command(
-        r#"(import "bellwether:core/cache@1.3.0" (instance
+        r#"(import "bellwether:core/cache@1.4.0" (instance
             (export "cache" (type $cache (sub resource)))
             (export "[method]cache.delete-pattern" (func async (param "self" (borrow $cache)) (param "pattern" string)))))"#,
     );
     let text = refusal_of_text(&waits).await;
     assert_says(
         &text,
-        &["bellwether:core/cache@1.3.0", "[method]cache.delete-pattern", "wasi:cli/run@0.2.6", "bellwether:sync@1.3.0"],
+        &["bellwether:core/cache@1.4.0", "[method]cache.delete-pattern", "wasi:cli/run@0.2.6", "bellwether:sync@1.4.0"],
     );
 }
 
@@ -171,11 +171,11 @@ async fn guest_can_import_every_package_that_is_accepted() {
         ("wasi:sockets/types@0.3.0", resource("tcp-socket")),
         ("bellwether:core/lock@1.1.0", resource("lock")),
         ("bellwether:core/lock@1.2.0", resource("lock")),
-        ("bellwether:core/lock@1.3.0", resource("lock")),
+        ("bellwether:core/lock@1.4.0", resource("lock")),
         ("bellwether:core/lock@1.0.0", resource("lock")),
         ("bellwether:sync/lock@1.0.0", resource("lock")),
         ("bellwether:sync/lock@1.2.0", resource("lock")),
-        ("bellwether:sync/lock@1.3.0", resource("lock")),
+        ("bellwether:sync/lock@1.4.0", resource("lock")),
     ];
     let imports = imports.map(|(name, item)| format!(r#"(import "{name}" (instance {item}))"#)).concat();
     let tenant = tenant().await;

@@ -59,7 +59,7 @@ fn locks_and_caches_can_be_added_beside_another_keyvalue() {
     own.resource("bucket", wasmtime::component::ResourceType::host::<()>(), |_, _| Ok(())).unwrap();
     assert!(add_to_linker(&mut linker.clone()).is_err());
     bellwether::guest::add_locks_and_caches_to_linker(&mut linker).unwrap();
-    let guest = r#"(component (import "bellwether:sync/lock@1.3.0" (instance (export "lock" (type (sub resource))))))"#;
+    let guest = r#"(component (import "bellwether:sync/lock@1.4.0" (instance (export "lock" (type (sub resource))))))"#;
     assert!(linker.instantiate_pre(&Component::new(linker.engine(), wat::parse_str(guest).unwrap()).unwrap()).is_ok());
 }
 

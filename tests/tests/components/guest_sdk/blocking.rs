@@ -19,7 +19,7 @@ fn imports(component: &Path, asynchronous: bool) -> wasmparser::Result<Vec<Strin
 fn blocking_guest_imports_nothing_asynchronous() {
     let imported = imports(&bellwether_tests::component("test-blocking").unwrap(), false).unwrap();
     let ours: Vec<_> = imported.iter().filter(|name| name.starts_with("bellwether:")).collect();
-    assert_eq!(ours, ["bellwether:sync/types@1.3.0", "bellwether:sync/lock@1.3.0", "bellwether:sync/cache@1.3.0"]);
+    assert_eq!(ours, ["bellwether:sync/types@1.4.0", "bellwether:sync/lock@1.4.0", "bellwether:sync/cache@1.4.0"]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ async fn all_kinds() {
         ("core module", "(module)".to_owned()),
         ("unknown import", importing("other:things/door@1.0.0")),
         ("unknown import of WASI", importing("wasi:http/types@0.2.0")),
-        ("unknown import of bellwether", importing("bellwether:core/vault@1.3.0")),
+        ("unknown import of bellwether", importing("bellwether:core/vault@1.4.0")),
     ] {
         platform.endure(kind, refuse_all(tenant, vec![wat::parse_str(text).unwrap()])).await;
     }

@@ -41,7 +41,7 @@ impl End {
 }
 
 /// Kinds of guests: the name in the table, the command of the guest, and the end.
-const KINDS: [(&str, &str, End); 18] = [
+const KINDS: [(&str, &str, End); 19] = [
     ("loop without calls", "loop", End::Deadline),
     ("loop of calls", "loop-and-call", End::Deadline),
     ("loop of output", "loop-and-print", End::Deadline),
@@ -52,6 +52,7 @@ const KINDS: [(&str, &str, End); 18] = [
     ("64 GiB in one call", "repeat-one-argument", End::Trap("`call_bytes`")),
     ("loop of updates", "flood-updates", End::Deadline),
     ("updates with huge values", "huge-updates", End::Itself(0, "stored: Ok(false)")),
+    ("malformed JSON", "json", End::Itself(0, "stored: Ok(false)")),
     ("extreme counters", "extreme-counters", End::Itself(0, "unchanged")),
     ("extreme rates", "extreme-rates", End::Itself(0, "decided")),
     ("panic", "panic", End::Trap("unreachable")),

@@ -31,7 +31,7 @@ enum Need {
 }
 
 /// The needs are those of `docs/tenants.md` and `docs/reference/tenants.md`. A call has to succeed without any of the others.
-const IMPORTS: [(&str, &[Need]); 29] = [
+const IMPORTS: [(&str, &[Need]); 30] = [
     ("lock.open", &[Granted, Resources]),
     ("lock.acquire", &[Granted, Calls, Requests, Resources]),
     ("lock.available", &[Granted, Calls, Requests]),
@@ -51,6 +51,7 @@ const IMPORTS: [(&str, &[Need]); 29] = [
     ("revision.require-held", &[]),
     ("cache.open", &[Granted, Resources]),
     ("cache.value-form", &[]),
+    ("cache.use-json", &[]),
     ("cache.get", &[Granted, Calls, Requests]),
     ("cache.lookup", &[Granted, Calls, Requests, Resources]),
     ("cache.set", &[Granted, Calls, Requests, WriteBytes]),

@@ -49,7 +49,7 @@ fn counter(first: u8, more: &str) -> Vec<u8> {
             (type $run (func (param "value" (list u8)) (result (result (list u8) (error string)))))
             (func $f (type $run)
                 (canon lift (core func $i "run") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
-            (instance (export "bellwether:core/serializer@1.3.0") (export "serialize" (func $f)) (export "deserialize" (func $f))))"#
+            (instance (export "bellwether:core/serializer@1.4.0") (export "serialize" (func $f)) (export "deserialize" (func $f))))"#
     );
     wat::parse_str(text).unwrap()
 }

@@ -10,6 +10,11 @@ test("a value comes back with its types", () => {
   assert.deepEqual(deserialize(serialize(value)), value);
 });
 
+test("plain data comes back", () => {
+  const value = { rows: [["list", 0.5], { note: null }] };
+  assert.deepEqual(deserialize(serialize(value)), value);
+});
+
 test("a date keeps its tag and its text", () => {
   const value = [new Simple(0), new Tagged(0, "2026-01-02T03:04:00.123456+01:00")];
   assert.deepEqual(deserialize(serialize(value)), value);

@@ -1,14 +1,15 @@
 // The format of cache entries: JSON, in which an array begins with the name of its type. A zero byte follows, and then the value's byte
 // arrays and long texts. Put your own format in its place.
 
-import { Float, Simple, Tagged } from "bellwether-guest/stage";
+import { Float, Simple, Tagged, fitsJson } from "bellwether-guest/stage";
 
 // `JSON.stringify` needs many times the size of a text in memory, and a stage has little.
 const LONG_TEXT = 4096;
 
 export function serialize(value: unknown): Uint8Array {
   const blobs: Uint8Array[] = [];
-  const json = new TextEncoder().encode(JSON.stringify(pack(value, blobs)));
+  // A component interprets `pack` and `unpack`, so most values are spared both.
+  const json = new TextEncoder().encode(JSON.stringify(fitsJson(value) ? ["plain", value] : pack(value, blobs)));
   const stored = new Uint8Array(blobs.reduce((size, blob) => size + blob.length, json.length + 1));
   stored.set(json);
   let end = json.length + 1;
@@ -53,6 +54,7 @@ function pack(value: unknown, blobs: Uint8Array[]): unknown {
 function unpack(packed: unknown, nextBlob: (length: number) => Uint8Array): unknown {
   if (!Array.isArray(packed)) return packed;
   const [type, content] = packed;
+  if (type === "plain") return content;
   if (type === "undefined") return undefined;
   if (type === "integer") return BigInt(content);
   if (type === "float") return new Float(content);
