@@ -31,7 +31,7 @@ fn main() -> io::Result<()> {
     println!("cargo::rustc-env=CHECKOUT_NAME={}", checkout.display());
     let commit = commit(&package).map_or_default(|commit| format!(" ({commit:.8})"));
     println!("cargo::rustc-env=VERSION_AND_COMMIT={}{commit}", env!("CARGO_PKG_VERSION"));
-    let mut code = constant("TEMPLATES", &files(&package.join("templates"), &[""])?);
+    let mut code = constant("TEMPLATES", "str", &files(&package.join("templates"), &[""])?);
     // A published program has no SDKs beside it. Its projects get the published ones.
     let has_sdks = package.join("../guest-sdk/python").exists();
     for (name, folder, parts) in SDKS {
@@ -45,7 +45,7 @@ fn main() -> io::Result<()> {
                 }
             }
         }
-        code += &constant(name, &sdk);
+        code += &constant(name, if name == "RUST_SDK" { "str" } else { "bytes" }, &sdk);
     }
     fs::write(out.join("embedded.rs"), code)
 }
@@ -181,10 +181,12 @@ fn needs_feature_or_test(condition: &Meta) -> bool {
     })
 }
 
-fn constant(name: &str, files: &[File]) -> String {
+/// `form` is `str` or `bytes`.
+fn constant(name: &str, form: &str, files: &[File]) -> String {
     let items = files.iter().fold(String::new(), |mut items, (name, file)| {
-        let _ = writeln!(items, "    ({name:?}, include_str!({:?})),", file.to_string_lossy());
+        let _ = writeln!(items, "    ({name:?}, include_{form}!({:?})),", file.to_string_lossy());
         items
     });
-    format!("const {name}: &[File] = &[\n{items}];\n")
+    let content = if form == "str" { "str" } else { "[u8]" };
+    format!("const {name}: &[(&str, &{content})] = &[\n{items}];\n")
 }

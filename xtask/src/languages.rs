@@ -16,7 +16,7 @@ use xshell::cmd;
 use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::templates::{self, C, KINDS, Language, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
-use crate::{libraries, sdks, stages, test_programs, toolchain};
+use crate::{libraries, python_codec, sdks, stages, test_programs, toolchain};
 
 /// Tests, builds and checks the components that `bellwether new` creates, and the SDKs for Python and TypeScript.
 ///
@@ -83,6 +83,7 @@ fn check_one(steps: &Steps, check: Check, program: &Path, options: &Options) -> 
         Check::CComponents => all([first(&C), further(&C), mistakes(&C)]),
         Check::Python => all([
             first(&PYTHON),
+            steps.step("the compiled codec for Python", || python_codec::check(steps)),
             sdks::python_in_memory(steps),
             PYTHON.step(steps, "the stage in Python", || stages::check_python(steps)),
         ]),

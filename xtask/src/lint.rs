@@ -14,10 +14,12 @@ pub(crate) fn run(steps: &Steps) -> Result<()> {
     let clippy = cmd!(shell, "cargo clippy --workspace --all-targets --keep-going -- --deny warnings");
     // The SDK's requests exist only in a component.
     let in_guest = cmd!(shell, "cargo clippy --package bellwether-guest --features system --target {WASM} -- --deny warnings");
+    let codec = cmd!(shell, "cargo clippy --package bellwether-python-codec --target {WASM} -- --deny warnings");
     all([
         steps.step("rustfmt", || Ok(cmd!(shell, "cargo fmt --all --check").run()?)),
         steps.step("clippy", || Ok(clippy.run()?)),
         steps.step("clippy for the library with its default features", || default_features::lint(steps)),
         steps.step("clippy for the SDK in a guest", || toolchain::ensure_wasm(steps).and_then(|()| Ok(in_guest.run()?))),
+        steps.step("clippy for Python's codec in a guest", || Ok(codec.run()?)),
     ])
 }

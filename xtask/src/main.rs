@@ -26,6 +26,7 @@ mod os;
 mod package;
 mod plan;
 mod progress;
+mod python_codec;
 mod python_tools;
 mod quick;
 mod redis;
@@ -106,6 +107,8 @@ enum Chore {
     Components,
     /// Builds the stages that come with the project: Zstandard, Protobuf, and the identity for aredis.
     Stages,
+    /// Builds the compiled codec that the SDK for Python ships. Run it after a change of its source or of the toolchain.
+    PythonCodec,
     Templates(languages::Options),
     /// Writes the generated files, after a change in `wit/` or in the SDK's locks and caches.
     Wit,
@@ -139,6 +142,7 @@ fn main() -> anyhow::Result<()> {
         Chore::Deploy => steps.finish(deploy::check_files(&steps), false),
         Chore::Docs => docs::run(&steps),
         Chore::Templates(options) => steps.finish(languages::run(&steps, &options), false),
+        Chore::PythonCodec => python_codec::run(&steps),
         Chore::Stages => stages::run(&steps),
         Chore::Wit => Ok(xshell::cmd!(steps.shell(), "cargo run --quiet --package xtask-generate").run()?),
         Chore::Components => components::build(&steps, &components::EXAMPLES).map(|built| {

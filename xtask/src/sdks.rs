@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use xshell::cmd;
 
+use crate::python_codec;
 use crate::steps::Steps;
 use crate::templates::{self, Language, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
 
@@ -59,6 +60,8 @@ pub(crate) fn mistakes(steps: &Steps, program: &Path, language: &Language) -> Re
 pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
     PYTHON.step(steps, "the SDK for Python in memory", || {
         let (shell, venv) = (steps.shell(), install_python(steps)?);
+        // The tests have the codec of a component. `test_codec.py` compares it with that in Python, which the tests of authors have.
+        let _codec = shell.push_env("PYTHONPATH", python_codec::for_this_machine(steps)?);
         let _there = shell.push_dir(PYTHON_SDK);
         let sources = [
             ".",

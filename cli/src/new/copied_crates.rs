@@ -5,14 +5,13 @@ use std::path::Path;
 use toml::{Table, Value, toml};
 
 use super::cargo_workspace::relative;
-use super::{Language, templates};
+use super::templates;
 
 const SDK: &str = "guest-sdk";
 
 /// The paths and texts of the copy. `None` if a manifest inherits something that our workspace lacks.
 pub(super) fn files(has_own_workspace: bool) -> Option<Vec<(&'static str, String)>> {
-    let (roots, sources): (Vec<_>, Vec<_>) =
-        templates::sdk(Language::Rust).iter().copied().partition(|(path, _)| *path == "Cargo.toml");
+    let (roots, sources): (Vec<_>, Vec<_>) = templates::crates().iter().copied().partition(|(path, _)| *path == "Cargo.toml");
     let workspace = roots.first()?.1.parse::<Table>().ok()?.remove("workspace")?;
     let mut files = vec![("rustfmt.toml", "disable_all_formatting = true\n".to_owned())];
     if has_own_workspace {

@@ -89,7 +89,7 @@ impl Layout {
             self.notes.push(format!("it uses the SDK that the workspace has in {}", sdk.display()));
             return Ok(by_path(&relative(&self.folder, &sdk)));
         }
-        if templates::sdk(Language::Rust).is_empty() {
+        if templates::crates().is_empty() {
             return Ok(format!("version = {}", Value::from(VERSION)));
         }
         if let Some(GitOrigin { address, commit }) = GitOrigin::of_this_program() {

@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 
 use super::{Kind, Language, name_of};
 
-/// A file: its path, and its text.
-type File = (&'static str, &'static str);
-
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
 /// The files of a component, whose texts can have placeholders. Those of its kind take the place of the common ones.
@@ -40,12 +37,16 @@ pub(super) fn text(file: &str) -> &'static str {
     TEMPLATES.iter().find(|(path, _)| *path == file).map_or("", |(_, text)| text)
 }
 
-/// The sources of a language's SDK; none if this program is a published one.
-pub(super) fn sdk(language: Language) -> &'static [File] {
+/// The paths and texts of the SDK for Rust; none if this program is a published one.
+pub(super) fn crates() -> &'static [(&'static str, &'static str)] {
+    RUST_SDK
+}
+
+/// The same for the SDKs of other languages. That for Python has a compiled file.
+pub(super) fn sdk(language: Language) -> &'static [(&'static str, &'static [u8])] {
     match language {
-        Language::Rust => RUST_SDK,
         Language::Python => PYTHON_SDK,
         Language::TypeScript => TYPESCRIPT_SDK,
-        Language::C => &[],
+        Language::Rust | Language::C => &[],
     }
 }

@@ -15,6 +15,7 @@ from typing import Any
 import cbor2
 import pytest
 from codec_cases import CODEC_CASES
+from compiled_cases import COMPILED_CASES
 from generated import LEAVES, Payment, Refund, nested
 from hypothesis import given, settings
 
@@ -24,11 +25,20 @@ from bellwether_guest._paths import walk
 from bellwether_guest._values import encode, encode_exact
 
 
-@pytest.mark.parametrize("setup", ["pass", "sys.modules['_cbor2'] = None"], ids=["compiled cbor2", "cbor2 of a component"])
-@pytest.mark.parametrize("name", CODEC_CASES)
-def test_case(name, setup):
-    command = [sys.executable, "-B", "-c", f"import sys; {setup}; import codec_cases; codec_cases.{name}(None)"]
+def run_without(missing, module, name):
+    command = [sys.executable, "-B", "-c", f"import sys; sys.modules['{missing}'] = None; import {module}; {module}.{name}(None)"]
     subprocess.run(command, cwd=Path(__file__).with_name("guest"), check=True)
+
+
+@pytest.mark.parametrize("missing", ["_bellwether_codec", "_cbor2"], ids=["as in the tests of authors", "as in a component"])
+@pytest.mark.parametrize("name", CODEC_CASES)
+def test_case(name, missing):
+    run_without(missing, "codec_cases", name)
+
+
+@pytest.mark.parametrize("name", COMPILED_CASES)
+def test_compiled_case(name):
+    run_without("_cbor2", "compiled_cases", name)
 
 
 def parts(value):

@@ -18,6 +18,7 @@ import library
 import pytest
 from cases import CASES
 from codec_cases import CODEC_CASES
+from compiled_cases import COMPILED_CASES
 from update_cases import UPDATE_CASES
 
 BELLWETHER = os.environ.get("BELLWETHER", "")
@@ -193,7 +194,7 @@ def test_stored_values_are_read_and_written(new_component, redis):
     assert guest.returncode == 0, errors
 
 
-@pytest.mark.parametrize("case", CODEC_CASES)
+@pytest.mark.parametrize("case", CODEC_CASES | COMPILED_CASES)
 def test_codec_case(new_component, redis, case):
     status, errors = run(new_component, redis, case)
     assert status == 0, errors

@@ -256,7 +256,7 @@ def test_extension_from_the_cache_or_a_wheel_needs_no_rust(without_rust: dict[st
     # No statement names the module, so only a failed attempt shows that it is needed.
     built = build("assert __import__('jiter').from_json(b'[1]') == [1]\n" + HANDLER, PATH=without_rust["PATH"])
     assert built.returncode == 0 and "compiling" not in built.stderr, built.stderr
-    [library], [info] = (PROJECT / "build/extensions").iterdir(), PROJECT.glob(".venv/lib/*/site-packages/jiter-*.dist-info")
+    [library], [info] = PROJECT.glob("build/extensions/jiter*"), PROJECT.glob(".venv/lib/*/site-packages/jiter-*.dist-info")
     with zipfile.ZipFile(tmp_path / f"{info.stem}-cp314-cp314-wasi_0_0_0_wasm32.whl", "w") as wheel:
         wheel.write(library, library.name.replace(".", "/", 1))
         for name in ("METADATA", "WHEEL"):

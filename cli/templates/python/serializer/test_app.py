@@ -7,7 +7,7 @@ from app import Serializer, dumps, loads
 
 
 def test_value_comes_back() -> None:
-    value = {"id": 2**64 - 1, "parts": [None, 0.1, b"\xff"], 7: "é"}
+    value = {"id": 2**64 - 1, "parts": [None, 0.1, b"\xff"], 7: "é", "own": {"$bytes": 1}}
     assert loads(dumps(value)) == value
 
 

@@ -76,6 +76,11 @@ class Attempt:
         return False
 
     def _best_form(self, may_be_exact: bool) -> bytes:
+        if self._wanted is Any and self._merged is None:
+            with suppress(EncodeError):
+                plain, classes = self._encode_plain()
+                if not classes:
+                    return plain
         if (data := self._first_form(self._is_equal)) is not None:
             return data
         if self._plain:

@@ -1,7 +1,7 @@
 """Reads CBOR in one pass.
 
 A component has cbor2 without its compiled code, where each item costs five calls. So this module reads the items that most values consist
-of. cbor2 gives tags their meaning, and judges whatever is damaged or unusual.
+of, unless the compiled codec has read them. cbor2 gives tags their meaning, and judges whatever is damaged or unusual.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Any
 
 import cbor2
 
+from . import _compiled
 from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS
 from ._items import ARRAY, BREAK, BYTES, MAP, NEGATIVE, NO_LENGTH, SET_TAG, TAG, TEXT, UNSIGNED
 
@@ -47,7 +48,9 @@ def loads(data: bytes, build: Callable[[Any], Any] | None = None) -> Any:
     decoder = _Decoder(data, build)
     # Any exception, because cbor2 then raises its own error, or reads the value, such as a map with maps as keys.
     with suppress(Exception):
-        return decoder.read(1, 0)[0]
+        if build is None and _compiled.codec and (value := _compiled.codec.loads(data, decoder.read_at)) is not NotImplemented:
+            return value
+        return decoder.read_at(0, 0)[0]
     return cbor2.loads(data, tag_hook=decoder.tag_hook())
 
 
@@ -57,6 +60,11 @@ class _Decoder:
         # A file counts its position without allocating numbers.
         self._file = io.BytesIO(data)
         self._library: cbor2.CBORDecoder | None = None
+
+    def read_at(self, position: int, depth: int) -> tuple[Any, int]:
+        """One item, and its end."""
+        self._file.seek(position)
+        return self.read(1, depth)[0], self._file.tell()
 
     def read(self, count: int | None, depth: int) -> list[Any]:
         """So many items, or all up to a break. Only a container or a tag costs a call, and the most frequent items come first."""

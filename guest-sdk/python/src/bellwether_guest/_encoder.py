@@ -1,6 +1,7 @@
 """Writes CBOR in one pass, with one function for each class.
 
 The bytes are those of cbor2, which is slow in a component. It still writes the classes that have a tag, such as dates, and canonical values.
+The compiled codec writes the plain data around those.
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ from typing import Any, cast
 
 import cbor2
 
-from ._classes import CACHED_TYPES, MAX_DEPTH, OBJECT_TAG, name_of
+from . import _compiled
+from ._classes import CACHED_TYPES, MAX_DEPTH, OBJECT_TAG, PLAIN, name_of
 from ._items import ARRAY, BYTES, MAP, NEGATIVE, SET_TAG, TAG, TEXT, UNSIGNED, head
 from ._models import is_model
 
@@ -37,15 +39,19 @@ def dumps(
 ) -> bytes:
     """`simplify` replaces an object that CBOR has no form for.
 
-    `classes` collects the classes of the parts that are no scalars, unless the value is canonical or nested too deeply.
+    `classes` collects the classes of the parts that are no plain data, unless the value is canonical. A value that is nested too deeply
+    adds `list` in place of them. So the set stays empty only for a value that reads back as it is.
     """
     if not canonical:
         if encode := SCALAR_ENCODERS.get(type(value)):
             return encode(value)
-        encoder = _Encoder(simplify, set() if classes is None else classes)
+        classes = set() if classes is None else classes
+        encoder = _Encoder(simplify, classes)
         with suppress(_TooDeep):
-            encoder.write_other(value)
-            return encoder.file.getvalue()
+            data: bytes = _compiled.codec.dumps(value, encoder.replace_other) if _compiled.codec else encoder.encode(value, 0)
+            if data is not NotImplemented:
+                return data
+        classes.add(list)
     return cbor2.dumps(value, default=_default(simplify), canonical=canonical)
 
 
@@ -100,19 +106,41 @@ class _Encoder:
         self._keys: dict[str, bytes] = {}
         # The ids of the objects around the one that is being written.
         self._open: set[int] = set()
+        # How many further objects are around those.
+        self._depth = 0
 
     @functools.cached_property
     def library(self) -> cbor2.CBOREncoder:
         return cbor2.CBOREncoder(self.file, default=_default(self._simplify))
 
+    def encode(self, value: object, depth: int) -> bytes:
+        self._depth = depth
+        self.file.seek(0)
+        self.write_other(value)
+        self.file.truncate()
+        return self.file.getvalue()
+
+    def replace_other(self, value: Any, depth: int) -> object:
+        """For the compiled codec: a list or a dictionary in place of a part that is no plain data, or else its bytes."""
+        kind: type = type(value)
+        if kind is tuple:
+            self._classes.add(kind)
+            return list(value)
+        if _writer(kind) is _Encoder.write_simplified:
+            self._classes.add(kind)
+            simple = self._simplify(value)
+            return simple if type(simple) is dict else self.encode(simple, depth + 1)
+        return encode(value) if (encode := SCALAR_ENCODERS.get(kind)) else self.encode(value, depth)
+
     def write_other(self, value: Any) -> None:
         """It takes scalars too, but loops save the calls."""
         around, own = self._open, id(value)
-        if own in around or len(around) > MAX_DEPTH:
+        if own in around or self._depth + len(around) > MAX_DEPTH:
             raise _TooDeep
         around.add(own)
         kind: type = type(value)
-        self._classes.add(kind)
+        if kind not in PLAIN:
+            self._classes.add(kind)
         _writer(kind)(self, value)
         around.remove(own)
 

@@ -19,7 +19,7 @@ def encode_set(value: object, *, plain: bool, secrets: bool) -> bytes:
     classes: set[type] = set()
     data = encode_given(value, plain=plain, classes=classes)
     # `plain` accepts that a subclass becomes its base, but not that a class becomes its rival.
-    holders = declaring_bases(frozenset(classes)) if len(classes) > 1 and not plain else ()
+    holders = declaring_bases(frozenset(classes)) if classes and not plain else ()
     if not is_exact(data) and (holders or any(map(declares_rivals, classes))) and (swaps := _swaps(value, holders, exact=False)):
         if plain or _swaps(value, holders, exact=True) is not None:
             raise EncodeError(_refusal(swaps))

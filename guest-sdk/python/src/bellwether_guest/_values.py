@@ -29,7 +29,6 @@ from ._classes import (
     can_build,
     field_names,
     hidden_attributes,
-    is_plain,
     is_same,
     name_of,
     split,
@@ -89,7 +88,7 @@ def encode(
 ) -> bytes:
     """The plain form. A dictionary keeps its order unless `canonical`, which is for contents.
 
-    `classes` collects the classes of the parts that are no scalars, and `models` the models of pydantic, each before those within it.
+    `classes` is that of `dumps`. `models` collects the models of pydantic, each before those within it.
     `prepare` gets each model before it is taken apart.
     """
 
@@ -207,12 +206,15 @@ def encode_computed(value: object, wanted: Any, classes: set[type] | None = None
     convert_once = functools.cache(lambda: converted(value, wanted))
 
     def is_right(read: object) -> bool:
-        return (wanted is Any and is_plain(value)) or is_same(read, value) or is_same(read, convert_once())
+        return is_same(read, value) or is_same(read, convert_once())
 
     plain: bytes | None = None
     models: list[object] = []
+    classes = set() if classes is None else classes
     with suppress(EncodeError):
         plain = encode(value, models=models, classes=classes)
+        if wanted is Any and not classes:
+            return plain, decode(plain)
         if not models and (found := read_back([plain], wanted, is_right, as_hit=True)):
             return found
         # A model tells a default from a field that it was given. So it stores only the defaults that decide its class.

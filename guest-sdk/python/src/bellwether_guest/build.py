@@ -38,10 +38,13 @@ _READ = "build/entry/read.txt"
 # No module of the SDK can be the entry: the first import would compile much of the standard library before the cache is set.
 _ENTRY = f"""import sys
 sys.pycache_prefix = "{PROJECT}/build/pycache"
+# The SDK imports its compiled codec from there.
+sys.path.append("{PROJECT}/build/extensions")
 import warnings
 # The comments of a WIT become docstrings of the bindings, with their backslashes.
 warnings.filterwarnings("ignore", category=SyntaxWarning, module=".*wit_world")
 from bellwether_guest._snapshot import load_app
+sys.path.remove("{PROJECT}/build/extensions")
 sys.modules[__name__] = load_app(
     "{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt", {{!a}}, "{PROJECT}/{_WARM_UP_FAILURE}", "{PROJECT}/{_LACK}",
     "{PROJECT}/{_READ}", {{!a}},

@@ -15,6 +15,7 @@ import stored_forms
 import vectors
 from cases import CASES, broken, cache, fails, never, stale
 from codec_cases import CODEC_CASES
+from compiled_cases import COMPILED_CASES
 from update_cases import UPDATE_CASES
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
@@ -155,7 +156,7 @@ def uncaught_error(_):
 
 
 def main():
-    (globals() | CASES | UPDATE_CASES | CODEC_CASES)[sys.argv[1]](World())
+    (globals() | CASES | UPDATE_CASES | CODEC_CASES | COMPILED_CASES)[sys.argv[1]](World())
 
 
 requests = 0

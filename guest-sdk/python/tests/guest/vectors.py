@@ -9,6 +9,7 @@ from uuid import UUID
 
 import cbor2
 from cases import cache, fails
+from compiled_cases import agree_on_vector
 
 from bellwether_guest import Cache, DecodeError, StageError, _host
 from bellwether_guest._classes import is_same
@@ -27,6 +28,7 @@ def stored(cache):
 
 def check(row):
     data, texts = bytes.fromhex(row["cbor"]), Cache("texts", serializer="json")
+    agree_on_vector(data)
     store(cache, data)
     if row["json"]:
         store(texts, data)

@@ -13,11 +13,13 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
+from .. import _compiled
 from .._packages import Package, Site
 from .._report import PACKAGES, PROJECT
 
 # componentize-py links each library that it finds in the project's folder.
 _LINKED = Path("build/extensions")
+_CODEC = _LINKED / f"{_compiled.MODULE}.abi3.so"
 
 _PLAIN_PYTHON = "use a package in plain Python, or move that work to a service"
 
@@ -54,6 +56,9 @@ class Extensions:
 
     def __post_init__(self) -> None:
         shutil.rmtree(_LINKED, ignore_errors=True)
+        _LINKED.mkdir(parents=True)
+        # With this ending in the package, Python would take it for a module of the machine, and many projects would not commit it.
+        shutil.copyfile(Path(_compiled.__file__).with_name("_codec.wasm"), _CODEC)
         for package in self.site.packages.values():
             for name in (name for name in package.files if name.endswith(".so")):
                 file = self.site.folder / name
@@ -156,7 +161,6 @@ class Extensions:
             except Unobtainable as why:
                 self._problems[module] = f"{package} has an extension in Rust, but {why}"
             else:
-                _LINKED.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(kept, file)
                 self._linked[module] = f"{PROJECT}/{file.as_posix()}"
 
