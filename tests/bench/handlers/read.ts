@@ -2,7 +2,7 @@
 //
 // Each call of the host and each promise costs time in the interpreter, so it uses the bindings without the SDK.
 
-import { Cache } from "bellwether:sync/cache@1.3.0";
+import { Cache } from "bellwether:sync/cache@1.4.0";
 import { Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam } from "wasi:http/types@0.2.10";
 
 // The head of a text of 24 to 255 bytes in CBOR.

@@ -48,7 +48,7 @@ impl BareSerializer {
         let mut linker = Linker::new(&engine);
         linker.define_unknown_imports_as_traps(&component)?;
         let missing = || wasmtime::Error::msg("the component has no serializer");
-        let stage = component.get_export_index(None, "bellwether:core/serializer@1.3.0").ok_or_else(missing)?;
+        let stage = component.get_export_index(None, "bellwether:core/serializer@1.4.0").ok_or_else(missing)?;
         let function = component.get_export_index(Some(&stage), "serialize").ok_or_else(missing)?;
         let component = linker.instantiate_pre(&component)?;
         let running = Running::start(&component, &function)?;

@@ -143,14 +143,14 @@ fn other_build(handler: &[u8], number: u32) -> Result<Vec<u8>> {
 }
 
 /// Returns the seconds of processor time too, with those of child processes.
-async fn timed<T>(work: impl Future<Output = Result<T, bellwether::Error>>) -> Result<(T, f64)> {
+pub(crate) async fn timed<T>(work: impl Future<Output = Result<T, impl Into<anyhow::Error>>>) -> Result<(T, f64)> {
     let spent = || {
         let stat = fs::read_to_string("/proc/self/stat").context("only Linux tells the processor time of children")?;
         let ticks = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(4);
         anyhow::Ok(ticks.map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
     };
     let before = spent()?;
-    Ok((work.await?, spent()? - before))
+    Ok((work.await.map_err(Into::into)?, spent()? - before))
 }
 
 /// The MiB of this process that can be executed, and are not from a file.

@@ -28,6 +28,8 @@ mod route;
 #[cfg(feature = "components")]
 mod sdk;
 #[cfg(feature = "components")]
+mod sdk_tools;
+#[cfg(feature = "components")]
 mod stage;
 #[cfg(feature = "components")]
 mod start;

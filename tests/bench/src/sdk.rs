@@ -4,8 +4,8 @@
 //! median turn. For values, instances are reused, and a request repeats one call of the SDK. The time of a request without calls is
 //! subtracted.
 //!
-//! The reference of `…-json` is JSON in the same guest, and that of `sdk-*-plugin*` is native Rust. That of the warm-up is the same
-//! handler without it.
+//! The reference of `…-json` is to write and to parse the same value as JSON in the same guest. That of `sdk-*-plugin*` is native Rust,
+//! and that of the warm-up is the same handler without it.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -19,20 +19,38 @@ use crate::measure::{Figure, each, median, micros};
 use crate::plugins::readme;
 use crate::report::Report;
 
-/// A call of the SDK, and the like work with JSON and without a store.
-type Call = (&'static str, &'static str);
+/// A call of the SDK, the size of its value, and its goal.
+type Call = (&'static str, &'static str, &'static str);
 
-const PYTHON: [Call; 7] = [
-    ("get", "parse"),
-    ("set", "print"),
-    ("update", "parse-print"),
-    ("get-dataclasses", "parse"),
-    ("set-dataclasses", "print"),
-    ("update-dataclasses", "parse-print"),
-    ("set-page", "print-page"),
+/// The sizes are 11 kB, 100 bytes, 1 MB, and a batch of 1,000 values with 100 bytes each.
+const OTHER_SIZES: [Call; 9] = [
+    ("get", "-100b", "none"),
+    ("set", "-100b", "none"),
+    ("update", "-100b", "none"),
+    ("get", "-1mb", "none"),
+    ("set", "-1mb", "none"),
+    ("update", "-1mb", "none"),
+    ("get", "-batch", "none"),
+    ("set", "-batch", "none"),
+    ("set", "-page", "none"),
 ];
 
-const TYPESCRIPT: [Call; 4] = [("get", "parse"), ("set", "print"), ("update", "parse-print"), ("set-page", "print-page")];
+const PYTHON: [Call; 6] = [
+    ("get", "", "≤ 0.5 ×"),
+    ("set", "", "≤ 0.5 ×"),
+    ("update", "", "≤ 1.5 ×"),
+    ("get-dataclasses", "", "≤ 1.5 ×"),
+    ("set-dataclasses", "", "none"),
+    ("update-dataclasses", "", "≤ 6 ×"),
+];
+
+const TYPESCRIPT: [Call; 5] = [
+    ("get", "", "≤ 2.5 ×"),
+    ("set", "", "≤ 5 ×"),
+    ("update", "", "≤ 8 ×"),
+    ("update-parsed", "", "none"),
+    ("update-unknown-fields", "", "≤ 100 ×"),
+];
 
 const WARM_UP: &str = "sdk-python-flask-warm-up";
 
@@ -53,7 +71,7 @@ const TURN: Duration = Duration::from_millis(150);
 /// The requests of a turn with Flask.
 const REQUESTS: u32 = 40;
 
-const MISSING: &str = "its guest is missing";
+pub(crate) const MISSING: &str = "its guest is missing";
 
 /// What all cases need.
 pub(crate) struct Bench<'a> {
@@ -72,6 +90,7 @@ impl Bench<'_> {
         self.values("typescript", &TYPESCRIPT, report).await?;
         self.values("python", &PYTHON, report).await?;
         self.flask(report).await?;
+        self.tools(report).await?;
         for language in ["python", "typescript"] {
             for (suffix, callers, reuse) in PLUGINS {
                 let case = format!("sdk-{language}-plugin{suffix}");
@@ -88,22 +107,23 @@ impl Bench<'_> {
     }
 
     async fn values(&self, language: &str, calls: &[Call], report: &mut Report) -> Result<()> {
-        let case = |call: &str| format!("sdk-{language}-{call}-json");
-        let calls: Vec<_> = calls.iter().filter(|(call, _)| report.wants(&case(call))).collect();
+        let case = |(call, size, _): &Call| format!("sdk-{language}-{call}{size}-json");
+        let calls: Vec<_> = calls.iter().chain(&OTHER_SIZES).filter(|call| report.wants(&case(call))).collect();
         if calls.is_empty() {
             return Ok(());
         }
         let reuse = format!("--reuse={TEMPLATE_REUSE}");
         let Some(ours) = self.serve(&format!("{language}-values"), &[&reuse]).await? else {
-            for (call, _) in calls {
+            for call in calls {
                 report.skip(&case(call), &MISSING);
             }
             return Ok(());
         };
-        for (call, json) in calls {
-            repeat(&ours, "set", 1).await?;
-            let figure = Figure::of_times(case(call), self.times_of_calls(&ours, [call, json]).await?, self.rounds);
-            report.print(&figure.against("JSON in the same guest, without a store").goal("none"))?;
+        for call @ (name, size, goal) in calls {
+            repeat(&ours, &format!("set{size}"), 1).await?;
+            let times = self.times_of_calls(&ours, [&format!("{name}{size}"), &format!("json{size}")]).await?;
+            let figure = Figure::of_times(case(call), times, self.rounds);
+            report.print(&figure.against("writing and parsing JSON in the same guest, without a store").goal(goal))?;
         }
         Ok(())
     }
@@ -159,7 +179,7 @@ impl Bench<'_> {
         report.print(&figure.against("the same without a warm-up").goal("none"))
     }
 
-    fn guest(&self, name: &str) -> Option<PathBuf> {
+    pub(crate) fn guest(&self, name: &str) -> Option<PathBuf> {
         Some(self.guests.join(name).with_extension("wasm")).filter(|file| file.exists())
     }
 

@@ -13,8 +13,12 @@ const EVERYDAY: [Call; 5] = [
     ("plugin-readme-whole", [5, 252, 295]),
 ];
 
-const FURTHER: [Call; 3] =
-    [("cache-compute-miss", [2, 45, 394]), ("plugin-readme", [5, 244, 229]), ("plugin-readme-reuse", [5, 146, 229])];
+const FURTHER: [Call; 4] = [
+    ("cache-compute-miss", [2, 45, 394]),
+    ("cache-compute-miss-tagged", [3, 999, 999]),
+    ("plugin-readme", [5, 244, 229]),
+    ("plugin-readme-reuse", [5, 146, 229]),
+];
 
 /// Cases that are a count themselves.
 const SINGLE: [(&str, u32); 1] = [("cache-encrypted-size", 394)];

@@ -16,14 +16,21 @@ enum Guest {
     Values,
     /// The same with a warm-up during the build.
     Warm,
+    /// The template, unchanged.
+    Serializer,
 }
 
-const GUESTS: [(&str, &Language, Guest); 5] = [
+/// The usual `parse` of a cache.
+const ZOD: &str = "4.7.4";
+
+const GUESTS: [(&str, &Language, Guest); 7] = [
     ("python-tickets", &PYTHON, Guest::Tickets),
     ("python-values", &PYTHON, Guest::Values),
     ("typescript-tickets", &TYPESCRIPT, Guest::Tickets),
     ("typescript-values", &TYPESCRIPT, Guest::Values),
     ("python-values-warm", &PYTHON, Guest::Warm),
+    ("python-serializer", &PYTHON, Guest::Serializer),
+    ("typescript-serializer", &TYPESCRIPT, Guest::Serializer),
 ];
 
 /// Builds the guests whose projects have changed, and returns the folder of all.
@@ -58,17 +65,26 @@ pub(super) fn build(steps: &Steps, program: &Path) -> Result<PathBuf> {
 
 fn create(steps: &Steps, program: &Path, project: &Path, language: &Language, guest: Guest) -> Result<()> {
     let (shell, language) = (steps.shell(), language.name);
-    let (kind, source) = if guest == Guest::Tickets { ("plugin", "tickets") } else { ("http", "values") };
+    let (kind, source) = match guest {
+        Guest::Tickets => ("plugin", Some("tickets")),
+        Guest::Values | Guest::Warm => ("http", Some("values")),
+        Guest::Serializer => ("serializer", None),
+    };
     let (extension, main) = if language == PYTHON.name { ("py", "app.py") } else { ("ts", "src/component.ts") };
     cmd!(shell, "{program} new {kind} {project} --language {language}").quiet().ignore_stdout().run()?;
-    shell.copy_file(format!("tests/bench/handlers/{source}.{extension}"), project.join(main))?;
+    if let Some(source) = source {
+        shell.copy_file(format!("tests/bench/handlers/{source}.{extension}"), project.join(main))?;
+    }
     let replace = |file: &str, old: &str, new: &str| {
         let text = shell.read_file(project.join(file))?;
         ensure!(text.contains(old), "the template's {file} no longer has `{old}`: change {}", file!());
         Ok(shell.write_file(project.join(file), text.replace(old, new))?)
     };
     match guest {
-        Guest::Values => Ok(()),
+        Guest::Values if language == TYPESCRIPT.name => {
+            replace("package.json", r#""hono": "#, &format!(r#""zod": "{ZOD}", "hono": "#))
+        }
+        Guest::Values | Guest::Serializer => Ok(()),
         Guest::Tickets => {
             replace("wit/plugin.wit", "greet: func(name: string) -> result<string,", "sell: func(show: string) -> result<u32,")
         }

@@ -101,7 +101,7 @@ enum What {
     Http,
     /// What it costs to load a component in Python or TypeScript. The first time this builds three in each language.
     Load,
-    /// What the SDKs for Python and TypeScript cost. The first time this builds five guests.
+    /// What the SDKs for Python and TypeScript cost. The first time this builds seven components.
     Sdk,
     /// What the README's plugin costs beside the same with Extism and redis-rs. The first time this builds Extism.
     Extism,

@@ -38,6 +38,7 @@ const MEASUREMENTS: &[Region] = &[
 | hit | `GET` | {cache-compute-hit-round-trips:value} | {cache-compute-hit} ({cache-compute-hit:value}) | {cache-compute-hit-64-keys} | {cache-compute-hit-network} |
 | hit, all on one key | `GET` | | | {cache-compute-hit-64} | |
 | miss | `GET`, `SET` | {cache-compute-miss-first-round-trips:value} | {cache-compute-miss-first} ({cache-compute-miss-first:value}) | {cache-compute-miss-first-64} | {cache-compute-miss-first-network} |
+| miss, if every second call misses | `GET`, `SET` | {cache-compute-miss-round-trips:value} | {cache-compute-miss-half} | | {cache-compute-miss-half-network} |
 | miss with `fill_in_background` | `GET`, `SET` | | {cache-compute-miss-first-background} | | {cache-compute-miss-first-background-network} |",
     ),
     (
@@ -134,8 +135,8 @@ A call that takes and returns 10 MB raises the server's peak memory by {sidecar-
         "\
 | language | `get` | `set` | `update` of one field |
 | --- | --- | --- | --- |
-| Python | {sdk-python-get-json:value} | {sdk-python-set-json:value} | {sdk-python-update-json:value} |
-| TypeScript | {sdk-typescript-get-json:value} | {sdk-typescript-set-json:value} | {sdk-typescript-update-json:value} |",
+| Python | {sdk-python-get-json} ({sdk-python-get-json:value}) | {sdk-python-set-json} ({sdk-python-set-json:value}) | {sdk-python-update-json} ({sdk-python-update-json:value}) |
+| TypeScript | {sdk-typescript-get-json} ({sdk-typescript-get-json:value}) | {sdk-typescript-set-json} ({sdk-typescript-set-json:value}) | {sdk-typescript-update-json} ({sdk-typescript-update-json:value}) |",
     ),
     (
         "handlers",

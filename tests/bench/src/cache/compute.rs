@@ -11,6 +11,7 @@ use bellwether::stage::Compressor as _;
 use bellwether::stage::builtin::ZlibStage;
 use bellwether::store::StoreBuilder;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 
@@ -28,16 +29,19 @@ pub(super) const TURNS: usize = 10;
 /// The number of calls in a turn of one task, and of each of many tasks.
 pub(super) const CALLS: (usize, usize) = (100, 40);
 
-/// How many misses in a row a handle reads before it claims.
-const READING_MISSES: usize = 16;
+/// A handle reads before it claims, as long as no more than so many of its last 32 lookups have missed.
+const RARE_MISSES: usize = 11;
+const HITS_BETWEEN: usize = 32 - RARE_MISSES;
 
 /// What is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Call {
     Hit,
-    /// One of a long series of misses, which claim their entries without a read.
+    /// One of a long series of misses, each of which sends its claim behind its read.
     Miss,
-    /// The ordinary miss: the handle has had a hit lately, and so reads the entry before it claims it.
+    /// A miss after a hit, which is not timed.
+    EverySecondMiss,
+    /// The ordinary miss: the handle mostly hits, and so reads the entry before it claims it.
     FirstMiss,
     /// The raw commands of a miss with zlib between them, and maybe a third one that claims the entry.
     MissFloor {
@@ -62,6 +66,7 @@ const HITS: Case = Case { tasks: TASKS, ..HIT };
 const MANY_KEYS: Case = Case { keys: 1_000, ..HITS };
 const FROM_4_KIB: Case = Case { settings: |cache| cache.compress_from(4 << 10), goal: "≤ 1.15 ×", ..MANY_KEYS };
 const MISS: Case = Case { call: Call::Miss, ..HIT };
+const HALF_MISS: Case = Case { call: Call::EverySecondMiss, ..HIT };
 const FIRST_MISS: Case = Case { call: Call::FirstMiss, ..HIT };
 const BACKGROUND_FILL: Case = Case { settings: |cache| cache.fill_in_background(true), ..FIRST_MISS };
 
@@ -86,6 +91,8 @@ const CASES: &[Case] = &[
     Case { name: "cache-compute-hit-64-keys-4k", ..FROM_4_KIB },
     Case { name: "cache-compute-hit-64-keys-4k-threads", has_two_threads: true, ..FROM_4_KIB },
     Case { name: "cache-compute-miss", goal: "≤ 2 ×", ..MISS },
+    Case { name: "cache-compute-miss-half", ..HALF_MISS },
+    Case { name: "cache-compute-miss-half-network", goal: "≤ 1.15 ×", ..HALF_MISS },
     Case { name: "cache-compute-miss-first", ..FIRST_MISS },
     Case { name: "cache-compute-miss-first-network", ..FIRST_MISS },
     Case { name: "cache-compute-miss-first-background", ..BACKGROUND_FILL },
@@ -142,19 +149,20 @@ async fn measure(route: &Route, case: &Case, rounds: usize) -> anyhow::Result<Fi
     let handles = (0..case.tasks).map(|_| handle()).collect::<Result<_, _>>()?;
     let sides = Arc::new(Sides { call: case.call, handles, raw, raw_prefix, text, keys, numbers: AtomicUsize::new(0) });
     let usual_calls = if case.tasks == 1 { CALLS.0 } else { CALLS.1 };
-    let calls = if is_first { READING_MISSES } else { usual_calls };
+    let calls = if is_first { RARE_MISSES } else { usual_calls };
     let turns = TURNS * rounds * usual_calls / calls;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     let mut meters = [Meter::connect(url)?, Meter::connect(url)?];
     for _ in 0..turns {
-        if is_first {
-            for handle in &sides.handles {
-                handle.get_or_insert_with("hit", || async { sides.text.clone() }).await?;
-            }
+        for _ in 0..if is_first { HITS_BETWEEN } else { 0 } {
+            try_join_all(sides.handles.iter().map(|handle| sides.hit(handle))).await?;
         }
         let (one, other) = (sides.clone(), sides.clone());
         let our_turn = async {
-            let times = turn(case.tasks, calls, move |task| one.clone().ours(task)).await;
+            let times = match case.call {
+                Call::EverySecondMiss => one.misses_between_hits(calls).await,
+                _ => turn(case.tasks, calls, move |task| one.clone().ours(task)).await,
+            };
             // What goes on in the background is a part of our cost, and must not slow the reference.
             caches.wait_idle().await;
             times
@@ -165,7 +173,7 @@ async fn measure(route: &Route, case: &Case, rounds: usize) -> anyhow::Result<Fi
     let all = turns * case.tasks * calls;
     let costs = meters.map(|meter| meter.per_call(all));
     let figure = Figure::of_times(case.name, (median(&mut ours), median(&mut theirs)), all).costs(costs, route);
-    if matches!(case.call, Call::Miss | Call::FirstMiss) {
+    if matches!(case.call, Call::Miss | Call::EverySecondMiss | Call::FirstMiss) {
         ensure!(cache.exists("0").await?, "a computed value was not stored");
     }
     cache.clear().await?;
@@ -206,11 +214,27 @@ impl Sides {
         let (cache, compute) = (&self.handles[task], || async { self.text.clone() });
         let value = match self.call {
             Call::Hit => cache.get_or_insert_with(&self.next_keys().0, compute).await?,
-            Call::Miss | Call::FirstMiss => cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
+            Call::Miss | Call::EverySecondMiss | Call::FirstMiss => {
+                cache.get_or_insert_with(self.new_number().to_string(), compute).await?
+            }
             Call::MissFloor { .. } => return self.raw_miss(self.call).await,
         };
         ensure!(value.len() == self.text.len(), "the value has changed");
         Ok(())
+    }
+
+    async fn hit(&self, cache: &Cache) -> anyhow::Result<()> {
+        Ok(cache.get_or_insert_with("hit", || async { self.text.clone() }).await.map(drop)?)
+    }
+
+    /// Returns the times of the misses. The costs of the turn include the hits.
+    async fn misses_between_hits(self: Arc<Self>, calls: usize) -> anyhow::Result<Vec<Duration>> {
+        let mut times = Vec::new();
+        for _ in 0..calls {
+            self.hit(&self.handles[0]).await?;
+            times.extend(each(1, async || self.clone().ours(0).await).await?);
+        }
+        Ok(times)
     }
 
     async fn raw(self: Arc<Self>) -> anyhow::Result<()> {

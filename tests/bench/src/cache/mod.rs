@@ -46,7 +46,11 @@ const CALLS: usize = 500;
 
 /// Measures the selected cases that need no component.
 pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    counted::native(&["cache-compute-hit", "cache-compute-miss", "cache-compute-miss-first", "cache-update"], report).await?;
+    counted::native(
+        &["cache-compute-hit", "cache-compute-miss", "cache-compute-miss-first", "cache-compute-miss-tagged", "cache-update"],
+        report,
+    )
+    .await?;
     hits(url, rounds, report).await?;
     compute::run(url, rounds, report)?;
     encrypted::run(url, rounds, report)?;

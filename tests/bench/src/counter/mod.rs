@@ -14,7 +14,7 @@ use crate::counts::Counts;
 
 pub(crate) const BATCHES: usize = 200;
 
-/// The calls of each caller in a batch. After more misses in a row, a cache would claim without a read.
+/// The calls of each caller in a batch.
 pub(crate) const BATCH_CALLS: u32 = 16;
 
 /// Counts the calls of one side. Nothing else may use the server or this process meanwhile.

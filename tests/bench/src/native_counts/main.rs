@@ -23,6 +23,9 @@ use self::counts::Counts;
 
 const KEY: &str = "key";
 
+/// After more misses, a cache would send its claims behind its reads.
+const RARE_MISSES: u32 = 11;
+
 #[derive(Parser)]
 struct Args {
     /// An empty server.
@@ -36,6 +39,8 @@ enum Case {
     CacheComputeHit,
     CacheComputeMiss,
     CacheComputeMissFirst,
+    /// The same with two tags.
+    CacheComputeMissTagged,
     CacheUpdate,
     LockAcquireRelease,
 }
@@ -56,8 +61,9 @@ async fn main() -> Result<()> {
     let args = Args::parse();
     let store = StoreBuilder::new(&args.store).open().await?;
     let (locks, caches) = (Locks::new(store.clone()), Caches::new(store));
+    let tags: &[&str] = if args.case == Case::CacheComputeMissTagged { &["news", "user:1"] } else { &[] };
     let sides = Sides {
-        cache: caches.cache("bench").open()?,
+        cache: caches.cache("bench").open()?.with_tags(tags)?,
         lock: locks.lock("bench"),
         raw: redis::Client::open(&*args.store)?.get_multiplexed_async_connection().await?,
         raw_release: Script::new("return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1])"),
@@ -83,15 +89,18 @@ impl Sides {
         };
         let mut counter = Counter::start(&self.args.store, calls(&[KEY.to_owned()])).await?;
         for batch in 0..BATCHES {
-            if self.args.case == Case::CacheComputeMissFirst {
-                // After a hit, a cache reads before it claims.
+            let reads_first = matches!(self.args.case, Case::CacheComputeMissFirst | Case::CacheComputeMissTagged);
+            // A cache that mostly hits reads before it claims.
+            for _ in 0..if reads_first { 32 } else { 0 } {
                 call(self, KEY).await?;
             }
             let key = |number| match self.args.case {
-                Case::CacheComputeMiss | Case::CacheComputeMissFirst => format!("{batch}-{number}"),
+                Case::CacheComputeMiss | Case::CacheComputeMissFirst | Case::CacheComputeMissTagged => {
+                    format!("{batch}-{number}")
+                }
                 _ => KEY.to_owned(),
             };
-            let keys: Vec<_> = (0..BATCH_CALLS).map(key).collect();
+            let keys: Vec<_> = (0..if reads_first { RARE_MISSES } else { BATCH_CALLS }).map(key).collect();
             counter.add(calls(&keys)).await?;
         }
         Ok(counter.finish())
@@ -99,7 +108,7 @@ impl Sides {
 
     async fn ours(&self, key: &str) -> Result<()> {
         match self.args.case {
-            Case::CacheComputeHit | Case::CacheComputeMiss | Case::CacheComputeMissFirst => {
+            Case::CacheComputeHit | Case::CacheComputeMiss | Case::CacheComputeMissFirst | Case::CacheComputeMissTagged => {
                 let compute = || async {
                     // An entry has a shorter header if its computation took under a millisecond, which would depend on the machine.
                     if key == KEY {
@@ -121,7 +130,7 @@ impl Sides {
     async fn raw(&self, key: &str) -> Result<()> {
         let mut raw = self.raw.clone();
         match self.args.case {
-            Case::CacheComputeHit | Case::CacheComputeMiss | Case::CacheComputeMissFirst => {
+            Case::CacheComputeHit | Case::CacheComputeMiss | Case::CacheComputeMissFirst | Case::CacheComputeMissTagged => {
                 if raw.get::<_, Option<String>>(key).await?.is_none() {
                     let () = raw.set(key, &self.text).await?;
                 }

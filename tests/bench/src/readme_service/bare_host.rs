@@ -17,7 +17,7 @@ use crate::{BASE_PRICE, Native};
 mod contract {
     wasmtime::component::bindgen!({
         path: "../../wit/sync",
-        interfaces: "import bellwether:sync/cache@1.3.0; import bellwether:sync/lock@1.3.0;",
+        interfaces: "import bellwether:sync/cache@1.4.0; import bellwether:sync/lock@1.4.0;",
     });
 }
 
@@ -82,7 +82,7 @@ fn encode(number: u32) -> Result<Vec<u8>> {
 fn add_caches(linker: &mut Linker<State>) -> Result<()> {
     type This = Resource<cache::Cache>;
     type Read = Resource<cache::Revision>;
-    let mut to = linker.instance("bellwether:sync/cache@1.3.0")?;
+    let mut to = linker.instance("bellwether:sync/cache@1.4.0")?;
     to.resource("extension", ResourceType::host::<cache::Extension>(), |_, _| Ok(()))?;
     to.resource("vacancy", ResourceType::host::<cache::Vacancy>(), |_, _| Ok(()))?;
     to.resource("revision", ResourceType::host::<cache::Revision>(), |_, _| Ok(()))?;
@@ -122,7 +122,7 @@ fn add_caches(linker: &mut Linker<State>) -> Result<()> {
 
 /// The plugin has one lock at a time.
 fn add_locks(linker: &mut Linker<State>) -> Result<()> {
-    let mut to = linker.instance("bellwether:sync/lock@1.3.0")?;
+    let mut to = linker.instance("bellwether:sync/lock@1.4.0")?;
     to.resource("extension", ResourceType::host::<lock::Extension>(), |_, _| Ok(()))?;
     to.resource("lock", ResourceType::host::<lock::Lock>(), |_, _| Ok(()))?;
     to.resource("guard", ResourceType::host::<lock::Guard>(), |_, _| Ok(()))?;

@@ -185,7 +185,7 @@ fn tiny_serializer(number: u32) -> Result<Wasm> {
             (core instance $i (instantiate $m))
             (func $serialize (param "value" (list u8)) {lift})
             (func $deserialize (param "bytes" (list u8)) {lift})
-            (instance (export "bellwether:core/serializer@1.3.0")
+            (instance (export "bellwether:core/serializer@1.4.0")
                 (export "serialize" (func $serialize)) (export "deserialize" (func $deserialize))))"#
     );
     Ok(wat::parse_str(text)?.into())
