@@ -11,6 +11,9 @@ const MAX_DEPTH = 100;
 /** With more characters for each item, a value is mostly long texts. CBOR only copies those, and JSON has to escape them. */
 const MAX_CHARACTERS_PER_ITEM = 256;
 
+/** An escape takes up to six characters, and the engine copies the text several times. A stage has less memory than a guest. */
+const [MAX_CHARACTERS_IN_STAGE, MAX_CHARACTERS] = [2 ** 20, 2 ** 22];
+
 const [DECODER, ENCODER] = [new TextDecoder(), new TextEncoder()];
 
 export function isJson(bytes: Uint8Array): boolean {
@@ -28,7 +31,7 @@ export function bytesOfJson(text: string): Uint8Array {
 /** The JSON of an array or an object, unless that would change it or be slower. */
 export function jsonOf(value: unknown): string | undefined {
   try {
-    if (!fitsJson(value)) return undefined;
+    if (!fits(value, MAX_CHARACTERS)) return undefined;
     const text = JSON.stringify(value);
     // That is how half of a surrogate pair is written.
     return text.includes("\\ud") ? undefined : text;
@@ -38,14 +41,18 @@ export function jsonOf(value: unknown): string | undefined {
   }
 }
 
-/** Whether it is an array or an object that `JSON.stringify` keeps as it is, and that does not consist mostly of long texts. */
+/** Whether it is an array or an object that `JSON.stringify` keeps as it is, and that has neither much text nor mostly long texts. */
 export function fitsJson(value: unknown): boolean {
-  if (typeof value !== "object" || value === null || "toJSON" in ARRAY) return false;
-  characters = 0;
-  return countOfItems(value, MAX_DEPTH) * MAX_CHARACTERS_PER_ITEM >= characters;
+  return fits(value, MAX_CHARACTERS_IN_STAGE);
 }
 
-/** Those of the long texts that `countOfItems` has met. */
+function fits(value: unknown, maxCharacters: number): boolean {
+  if (typeof value !== "object" || value === null || "toJSON" in ARRAY) return false;
+  characters = 0;
+  return countOfItems(value, MAX_DEPTH) * MAX_CHARACTERS_PER_ITEM >= characters && characters <= maxCharacters;
+}
+
+/** Those of the texts that `countOfItems` has met. */
 let characters = 0;
 
 // A component interprets the function below, so each look-up counts, and a leaf costs no call.
@@ -60,12 +67,13 @@ function countOfItems(container: object, depth: number): number {
   if (parts === undefined || depth === 0) return NaN;
   let at = parts.length;
   let count = at + 1;
+  let length = 0;
   // A further key is a symbol, a hidden property, or a property of an array.
   if (ownKeys(container).length !== (parts === container ? count : at)) return NaN;
   while (at !== 0) {
     const part = parts[--at];
     if (typeof part === "string") {
-      if (part.length > 255) characters += part.length;
+      length += part.length;
     } else if (typeof part === "number") {
       if (!(part >= 1 && part < 2 ** 53) && !fitsNumber(part)) return NaN;
     } else if (typeof part === "object") {
@@ -74,6 +82,7 @@ function countOfItems(container: object, depth: number): number {
       return NaN;
     }
   }
+  characters += length;
   return count;
 }
 

@@ -5,7 +5,7 @@ import { attempt, call, orUndefined, unwrap } from "../src/calls";
 import { cborOfJson, decode, encodeValue, ownBytes } from "../src/cbor";
 import type * as wit from "../src/host";
 import { Cache, type CacheOptions } from "../src/index";
-import { isJson, textOfJson } from "../src/json";
+import { isJson, jsonOf, textOfJson } from "../src/json";
 import { isRecord } from "../src/migration/data";
 import { StoredValue } from "../src/stored-value";
 import { Values } from "../src/values";
@@ -185,6 +185,12 @@ export const jsonCases = (host: wit.Host): Record<string, Case> => ({
     }
     entry[Symbol.dispose]();
     isShare(stored, 600);
+  },
+
+  async "JSON is not used for a value whose escapes would exhaust the memory"(name) {
+    const [cache, value] = [new Cache(name), Array<string>(60_000).fill("\x01".repeat(200))];
+    equal(jsonOf(value) === undefined, true);
+    await cache.set(KEY, value);
   },
 
   async "JSON of another type is computed again, and replaced"(name) {

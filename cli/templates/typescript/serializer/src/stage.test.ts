@@ -15,6 +15,11 @@ test("plain data comes back", () => {
   assert.deepEqual(deserialize(serialize(value)), value);
 });
 
+test("a long text is not escaped, also beside many other items", () => {
+  const value = { page: '"'.repeat(2_000_000), ids: Array.from({ length: 10_000 }, () => 1) };
+  assert.ok(serialize(value).length < 2_100_000);
+});
+
 test("a date keeps its tag and its text", () => {
   const value = [new Simple(0), new Tagged(0, "2026-01-02T03:04:00.123456+01:00")];
   assert.deepEqual(deserialize(serialize(value)), value);
