@@ -166,6 +166,11 @@ impl Cache {
         (found, states.map(|states| self.inner.store.charge_request().and(states)))
     }
 
+    /// Whether one request can use an entry and its tags.
+    pub(super) fn has_all_keys(&self) -> bool {
+        self.inner.store.free.locate(&self.inner.pipeline.key_prefix).has_all_keys
+    }
+
     /// Whether an entry has exactly the tags of this handle.
     pub(super) fn names_tags_of(&self, stored: &[u8]) -> bool {
         tags(stored).iter().map(|tag| &tag.name).eq(&*self.tags)
@@ -173,7 +178,7 @@ impl Cache {
 
     /// For an entry whose `tag` was read ahead, and had another generation. `None` if the entry is valid after all.
     pub(super) async fn invalidated_entry(&self, stored: &[u8], tag: Tag) -> Result<Option<InvalidatedEntry>, Error> {
-        let unconfirmed = self.inner.store.free.locate(&self.inner.pipeline.key_prefix).has_all_keys.then_some(tag);
+        let unconfirmed = self.has_all_keys().then_some(tag);
         // A copy, because no memory stays reserved for the entry.
         let header = Bytes::copy_from_slice(stored.get(..CLAIMABLE_HEADER).unwrap_or(stored));
         let is_invalidated = unconfirmed.is_some() || self.is_invalidated_after_all(stored).await?;

@@ -260,7 +260,7 @@ pub struct FillRequest {
     /// How long the entry stays; `None`: until it is deleted.
     pub kept: Option<Millis>,
     /// The keys of tags. The value is dropped unless each has this generation, which then lasts at least as long as the entry. It is
-    /// also dropped if the store cannot use all these keys at once.
+    /// also dropped if the store cannot use all these keys at once, which [`KeyLocation`](super::KeyLocation) then says.
     pub if_current: Vec<(String, Generation)>,
 }
 

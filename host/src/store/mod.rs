@@ -117,8 +117,8 @@ pub struct KeyLocation {
     pub server: usize,
     /// A number that is equal for locks that [`LockStore::attempt_all`] can take in one step.
     pub slot: u16,
-    /// Whether one operation can use this key and any other at the moment. Only then are [`SwapRequest::if_held`] and
-    /// [`DiscardRequest::unless_current`] of use.
+    /// Whether one operation can use this key and any other at the moment. Only then are [`SwapRequest::if_held`],
+    /// [`FillRequest::if_current`] and [`DiscardRequest::unless_current`] of use.
     pub has_all_keys: bool,
     /// When the server was last started again, at the latest, if this process has noticed that. It explains the loss of a lock.
     pub restarted_at: Option<Instant>,

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Result;
-use bellwether::cache::{Found, Herd};
+use bellwether::cache::{Found, Herd, StageChoice};
 use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches, Prefix};
 use bellwether_tests::commands::Counting;
@@ -62,7 +62,7 @@ async fn frequent_misses_take_two_round_trips_and_their_hits_one() -> Result<()>
             *fewest = (*fewest).min(proxy.round_trips() - before);
         }
     }
-    assert_eq!(fewest, [1, 2, 2, 2]);
+    assert_eq!(fewest, [1, 2, 3, 2]);
     Ok(())
 }
 
@@ -146,6 +146,39 @@ async fn frequent_misses_get_hits_from_a_store_that_takes_no_writes() -> Result<
         }
         assert_eq!(batch.get_or_insert_many_with(["hit", "missing"], |_| async { vec![2] }).await?, [1, 2], "{refuse:?}");
         server.command::<()>(accept)?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tagged_fill_is_sent_once_also_if_it_is_refused() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let proxy = Proxy::start(server.port())?;
+    let mut urls = vec![proxy.url()];
+    if server.version()? >= (7, 0) {
+        // No selector has both the entries and their tags.
+        let (user, all) = (["ACL", "SETUSER", "split", "on", ">secret", "+@all", "&*"], "+@all &*");
+        server.command::<()>(&[&user[..], &[&format!("(~*new-* {all})"), &format!("(~*tag:* {all})")]].concat())?;
+        urls.push(format!("redis://split:secret@127.0.0.1:{}", proxy.port()));
+    }
+    let value = "x".repeat(100_000);
+    for url in urls {
+        let caches = Caches::new(StoreBuilder::new(url).open().await?);
+        let cache = caches.cache("pages").compressor(StageChoice::None).open()?.with_tags(["news"])?;
+        cache.get_or_insert_with(new_key(), || async { 0 }).await?;
+        for change in ["nothing", "deletion", "invalidation"] {
+            let key = new_key();
+            let Found::Vacant(vacancy) = cache.lookup::<String>(&key, HOUR).await? else { panic!("there is no vacancy") };
+            match change {
+                "deletion" => drop(cache.delete(&key).await?),
+                "invalidation" => drop(cache.invalidate_tag("news").await?),
+                _ => {}
+            }
+            let before = proxy.bytes_sent();
+            assert_eq!(vacancy.fill(&value, None).await?, change == "nothing");
+            assert!(proxy.bytes_sent() - before < 2 * value.len(), "{change}");
+            assert_eq!(matches!(cache.lookup::<String>(&key, Duration::ZERO).await?, Found::Vacant(_)), change != "nothing");
+        }
     }
     Ok(())
 }

@@ -108,14 +108,14 @@ impl Cache {
     }
 
     /// Lets the request of a single answer check and prolong its tags, which saves the round trip that reads them. Returns false if
-    /// that is not possible, or if the store has refused: only the tags tell why.
+    /// that is not possible.
     async fn answer_if_current(&self, answers: &mut [Answer<'_>], options: AnswerOptions<'_>) -> bool {
         let ([Answer { claim, .. }], store, prefix) = (&*answers, &self.inner.store, &self.inner.pipeline.key_prefix) else {
             return false;
         };
         let known = &claim.preconditions().known;
         // A refused value must not count against a quota, and a pending invalidation has to come first.
-        let is_possible = store.free.locate(prefix).has_all_keys && !self.limits_writes() && store.deletions.is_empty();
+        let is_possible = self.has_all_keys() && !self.limits_writes() && store.deletions.is_empty();
         if !is_possible || !known.iter().map(|tag| &tag.name).eq(options.tags) {
             return false;
         }
@@ -123,8 +123,7 @@ impl Cache {
         for request in &mut requests {
             request.if_current = known.iter().map(|tag| (tag_key(prefix, &tag.name), tag.generation)).collect();
         }
-        self.send_answers(answers, requests, options.operation).await;
-        answers.iter().all(|answer| *answer.result != Ok(false))
+        self.send_answers(answers, requests, options.operation).await
     }
 
     /// One request for each answer whose result is no error afterwards.
@@ -172,9 +171,10 @@ impl Cache {
         Ok(FillRequest { replaces, ..request })
     }
 
-    async fn send_answers(&self, answers: &mut [Answer<'_>], requests: Vec<FillRequest>, operation: Option<Operation>) {
+    /// Returns false if the store has turned out not to take an entry and its tags in one request. Nothing has happened then.
+    async fn send_answers(&self, answers: &mut [Answer<'_>], requests: Vec<FillRequest>, operation: Option<Operation>) -> bool {
         if requests.is_empty() {
-            return;
+            return true;
         }
         let is_value = |answer: &Answer<'_>| !matches!(answer.payload, Payload::Failure(..));
         let _invalidation = answers.iter().any(is_value).then(|| self.invalidate_local(&requests));
@@ -184,6 +184,10 @@ impl Cache {
             outcomes.first().cloned().transpose()
         };
         _ = if let Some(operation) = operation { self.timed(operation, fill).await } else { fill.await };
+        let checks_tags = requests.iter().any(|request| !request.if_current.is_empty());
+        if checks_tags && outcomes == [Ok(false)] && !self.has_all_keys() {
+            return false;
+        }
         let mut refused = Vec::new();
         for ((answer, request), outcome) in answers.iter_mut().filter(|answer| answer.result.is_ok()).zip(&requests).zip(outcomes)
         {
@@ -194,11 +198,11 @@ impl Cache {
                     self.inner.metrics.written(1, request.entry.bytes.len());
                     self.end_claim(answer, true);
                 }
-                Ok(false) if request.if_current.is_empty() => refused.push(async move {
+                Ok(false) => refused.push(async move {
                     answer.voided().await;
-                    // An update of the stale value leaves the claim in the entry.
+                    // An invalidated tag leaves the claim in the entry, and so does an update of the stale value.
                     let lease = answer.claim.lease();
-                    if lease.is_none_or(|lease| lease.stale.is_some()) && self.abandon(answer).await.is_err() {
+                    if (checks_tags || lease.is_none_or(|lease| lease.stale.is_some())) && self.abandon(answer).await.is_err() {
                         lease.inspect(|lease| lease.release());
                     }
                     is_value.then(|| self.end_claim(answer, false))
@@ -207,6 +211,7 @@ impl Cache {
             }
         }
         join_all(refused).await;
+        true
     }
 
     async fn abandon(&self, answer: &Answer<'_>) -> Result<bool, Error> {

@@ -87,7 +87,7 @@ impl Cache {
 impl Claimant<'_> {
     /// Claims entries, and asks once more for those whose replies were lost. Dropping this releases the claims.
     pub(in crate::cache) async fn ask(self, keys: &[&str], question: Question<'_>) -> Vec<Result<ClaimReply, Error>> {
-        if self.cache.tags.is_empty() || !matches!(question.expected, Expected::Nothing | Expected::Unknown) {
+        if self.cache.tags.is_empty() || question.expected != Expected::Nothing {
             return self.ask_without_tags(keys, question).await;
         }
         // Boxed, so that claims without tags do not reserve room for this future.

@@ -24,7 +24,9 @@ const PATIENCE: Duration = Duration::from_millis(50);
 impl Cache {
     /// Whether the first read of a call is to claim these entries: each with the store's key, and the caller's.
     pub(super) fn claims_ahead<'k>(&self, rules: Rules, entries: impl ExactSizeIterator<Item = (&'k str, &'k str)>) -> bool {
-        if !(rules.may_claim_ahead() && self.inner.recent_misses.are_frequent() && entries.len() <= CHUNK_CLAIMS) {
+        // A claim with tags runs a script for each of them, which a hit must not pay for.
+        let is_cheap = self.tags.is_empty() && entries.len() <= CHUNK_CLAIMS;
+        if !(is_cheap && rules.may_claim_ahead() && self.inner.recent_misses.are_frequent()) {
             return false;
         }
         let (is_alone, mut known) = (entries.len() == 1, HashSet::default());
@@ -61,7 +63,7 @@ impl Cache {
     ) -> (T, Vec<Option<ClaimLease>>) {
         let claimant = Claimant { cache: self, memory: None, patience: Duration::ZERO, invalidated: None };
         let question = Question { expected: Expected::Unknown, largest: Some(0), ..Question::default() };
-        let (mut claim, mut is_sent) = (pin!(maybe_done(claimant.ask(keys, question))), false);
+        let (mut claim, mut is_sent) = (pin!(maybe_done(claimant.ask_without_tags(keys, question))), false);
         let is_needed = |read: &T| {
             is_sent = true;
             has_miss(read)

@@ -61,7 +61,7 @@ pub(crate) struct RedisStore {
     /// The name of this process in the queues of locks. Random, and not secret.
     client: String,
     replicas: RedisReplicas,
-    /// Whether a server has refused a script with keys of several slots, although the address is not that of a cluster.
+    /// Whether a server has refused a script with keys of several slots or ACL selectors, although it is no cluster.
     has_shards: AtomicBool,
     /// The same store over the connections for renewals, which are opened when the first one is due.
     renewals: Option<Box<RedisStore>>,

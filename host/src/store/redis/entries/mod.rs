@@ -282,12 +282,11 @@ impl RedisStore {
     /// Whether a script has written. A server may refuse one that has a condition, because of its further keys.
     fn has_written(&self, reply: Result<Value, RequestError>, has_condition: bool) -> Result<bool, RequestError> {
         match reply {
-            Err(fault) if has_condition && fault.code() == "CROSSSLOT" => {
+            // A proxy can have shards, and the user can have the keys through different selectors.
+            Err(fault) if has_condition && matches!(fault.code(), "CROSSSLOT" | "NOPERM") => {
                 self.has_shards.store(true, Ordering::Relaxed);
                 Ok(false)
             }
-            // The user can have the keys through different selectors.
-            Err(fault) if has_condition && fault.code() == "NOPERM" => Ok(false),
             reply => Ok(integer(&reply?)? != 0),
         }
     }
