@@ -143,13 +143,13 @@ Exit statuses:
   65   stored bytes cannot be decoded, or a rewrite has left entries
   66   a file cannot be read
   69   the store or a registry cannot be reached, did not answer, or refused;
+       too few replicas confirmed a lock;
        for `lock` also if the command succeeded and only the release failed
   70   a stage failed
   71   the operating system refused a request
   73   a value or key exceeds its limit, a quota is spent, or the store is full
   75   the lock was still held by another when the wait was over, or changed
-       hands before it could be broken; `take` was refused; the replicas did not
-       confirm a quorum lock
+       hands before it could be broken; `take` was refused
   77   the configuration forbids it
   78   invalid configuration
   79   the lock was lost while the command ran

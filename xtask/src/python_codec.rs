@@ -8,7 +8,7 @@ use xshell::cmd;
 use crate::steps::Steps;
 use crate::toolchain::{self, WASM};
 
-const COMMITTED: &str = "guest-sdk/python/src/bellwether_guest/_codec.wasm";
+const COMMITTED: &str = "guest-sdk/python/src/bellwether_guest/_codec.wasm32";
 
 /// Without cargo, no setting or path of this machine reaches the file.
 const RUSTC: [&str; 6] = [

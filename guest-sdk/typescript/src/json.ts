@@ -11,8 +11,8 @@ const MAX_DEPTH = 100;
 /** With more characters for each item, a value is mostly long texts. CBOR only copies those, and JSON has to escape them. */
 const MAX_CHARACTERS_PER_ITEM = 256;
 
-/** An escape takes up to six characters, and the engine copies the text several times. A stage has less memory than a guest. */
-const [MAX_CHARACTERS_IN_STAGE, MAX_CHARACTERS] = [2 ** 20, 2 ** 22];
+/** JSON needs several times the memory of CBOR: an escape takes up to six characters, and the engine copies the text. */
+const MAX_CHARACTERS = 2 ** 20;
 
 const [DECODER, ENCODER] = [new TextDecoder(), new TextEncoder()];
 
@@ -31,7 +31,7 @@ export function bytesOfJson(text: string): Uint8Array {
 /** The JSON of an array or an object, unless that would change it or be slower. */
 export function jsonOf(value: unknown): string | undefined {
   try {
-    if (!fits(value, MAX_CHARACTERS)) return undefined;
+    if (!fitsJson(value)) return undefined;
     const text = JSON.stringify(value);
     // That is how half of a surrogate pair is written.
     return text.includes("\\ud") ? undefined : text;
@@ -41,18 +41,14 @@ export function jsonOf(value: unknown): string | undefined {
   }
 }
 
-/** Whether it is an array or an object that `JSON.stringify` keeps as it is, and that has neither much text nor mostly long texts. */
+/** Whether it is an array or an object that `JSON.stringify` keeps as it is, and that is neither very large nor mostly long texts. */
 export function fitsJson(value: unknown): boolean {
-  return fits(value, MAX_CHARACTERS_IN_STAGE);
-}
-
-function fits(value: unknown, maxCharacters: number): boolean {
-  if (typeof value !== "object" || value === null || "toJSON" in ARRAY) return false;
+  if (typeof value !== "object" || value === null) return false;
   characters = 0;
-  return countOfItems(value, MAX_DEPTH) * MAX_CHARACTERS_PER_ITEM >= characters && characters <= maxCharacters;
+  return countOfItems(value, MAX_DEPTH) * MAX_CHARACTERS_PER_ITEM >= characters;
 }
 
-/** Those of the texts that `countOfItems` has met. */
+/** Those of the texts that `countOfItems` has met, and one for each item. */
 let characters = 0;
 
 // A component interprets the function below, so each look-up counts, and a leaf costs no call.
@@ -60,14 +56,15 @@ const { getPrototypeOf, ownKeys } = Reflect;
 const { values: valuesOf, prototype: OBJECT } = Object;
 const { isArray, prototype: ARRAY } = Array;
 
-/** NaN if JSON would change a part. */
+/** NaN if JSON would change a part, or if the value is too large. */
 function countOfItems(container: object, depth: number): number {
   const prototype = getPrototypeOf(container);
   const parts: unknown[] | undefined = prototype === OBJECT ? valuesOf(container) : prototype === ARRAY && isArray(container) ? container : undefined;
-  if (parts === undefined || depth === 0) return NaN;
+  if (parts === undefined || depth === 0 || (container as Partial<Date>).toJSON !== undefined) return NaN;
   let at = parts.length;
   let count = at + 1;
-  let length = 0;
+  let length = at;
+  if (at > MAX_CHARACTERS) return NaN;
   // A further key is a symbol, a hidden property, or a property of an array.
   if (ownKeys(container).length !== (parts === container ? count : at)) return NaN;
   while (at !== 0) {
@@ -82,8 +79,7 @@ function countOfItems(container: object, depth: number): number {
       return NaN;
     }
   }
-  characters += length;
-  return count;
+  return (characters += length) > MAX_CHARACTERS ? NaN : count;
 }
 
 /** The host would take a large float for an integer. It also shortens more of the tiny floats than the codec does. */

@@ -191,6 +191,13 @@ export const jsonCases = (host: wit.Host): Record<string, Case> => ({
     const [cache, value] = [new Cache(name), Array<string>(60_000).fill("\x01".repeat(200))];
     equal(jsonOf(value) === undefined, true);
     await cache.set(KEY, value);
+    equal((await cache.get(KEY)) instanceof Array, true);
+  },
+
+  async "JSON does not call the `toJSON` of a proxy"(name) {
+    const cache = new Cache(name);
+    await cache.set(KEY, new Proxy({ a: 1 }, { get: (target, key): unknown => Reflect.get(target, key) ?? (key === "toJSON" ? () => 0 : undefined) }));
+    equal(await cache.get(KEY), { a: 1 });
   },
 
   async "JSON of another type is computed again, and replaced"(name) {

@@ -1,5 +1,5 @@
-//! Values that travel as JSON, to and from a guest or a serializer that has asked for that. Its parser is taken to be that of JavaScript, which has one type of number and
-//! reorders the keys that are integers.
+//! Values that travel as JSON, to and from a guest or a serializer that has asked for that. Its parser is taken to be that of
+//! JavaScript, which has one type of number and reorders the keys that are integers.
 
 use serde::de::DeserializeSeed as _;
 
@@ -20,6 +20,9 @@ pub(crate) enum Fidelity {
 /// With more bytes for each item, a value is mostly long texts. CBOR only copies those, and JSON has to escape them.
 const MAX_BYTES_PER_ITEM: usize = 256;
 
+/// JavaScript needs several times as much memory for JSON as for CBOR, so a larger value could exhaust what suffices for its CBOR.
+const MAX_BYTES: usize = 2 << 20;
+
 /// From this argument on, an integer of either sign may be rounded.
 const INEXACT_INTEGER: u64 = (1 << 53) - 1;
 
@@ -38,12 +41,14 @@ pub(crate) fn from_marked_json(value: &[u8]) -> Result<Vec<u8>, JsonFault> {
     from_json(value.get(1..).unwrap_or_default())
 }
 
-/// An array or a map as JSON, unless that would change it or be slower.
+/// An array or a map as JSON, unless that would change it, be slower or be too large.
 pub(crate) fn to_marked_json(cbor: &[u8], fidelity: Fidelity) -> Option<Vec<u8>> {
     let mut scan = Scan { reader: Reader::new(cbor), fidelity, items: 0 };
-    let first = scan.reader.next().ok().filter(|head| matches!(head, Head::Array(_) | Head::Map(_)))?;
+    let first =
+        scan.reader.next().ok().filter(|head| matches!(head, Head::Array(_) | Head::Map(_)) && cbor.len() <= MAX_BYTES)?;
     scan.item(first, MAX_DEPTH)?;
-    let json = (cbor.len() / MAX_BYTES_PER_ITEM < scan.items).then(|| to_json(cbor))?.ok()?;
+    let json =
+        (cbor.len() / MAX_BYTES_PER_ITEM < scan.items).then(|| to_json(cbor))?.ok().filter(|json| json.len() <= MAX_BYTES)?;
     (fidelity == Fidelity::Value || restores(&json, cbor)).then(|| [&[RECORD_SEPARATOR], &json[..]].concat())
 }
 
@@ -115,6 +120,13 @@ mod tests {
     /// Whether a read and an update get JSON.
     fn are_json(cbor: &[u8]) -> [bool; 2] {
         [Fidelity::Value, Fidelity::Bytes].map(|fidelity| to_marked_json(cbor, fidelity).is_some())
+    }
+
+    #[test]
+    fn value_whose_json_is_large_stays_cbor() {
+        // 10,000 texts of 200 characters. A control character has an escape of six.
+        let texts = |byte| [vec![0x99, 0x27, 0x10], [vec![0x78, 200], vec![byte; 200]].concat().repeat(10_000)].concat();
+        assert_eq!([are_json(&texts(b'x')), are_json(&texts(1))], [[true; 2], [false; 2]]);
     }
 
     #[test]

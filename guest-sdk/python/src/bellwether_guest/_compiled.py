@@ -1,4 +1,4 @@
-"""The codec in Rust for plain data, whose source is in `codec/`. The build links `_codec.wasm` into each component.
+"""The codec in Rust for plain data, whose source is in `codec/`. The build links `_codec.wasm32` into each component.
 
 Tests on the machine lack it. The codec in Python then reads and writes everything, with the same results.
 """

@@ -57,8 +57,8 @@ class Extensions:
     def __post_init__(self) -> None:
         shutil.rmtree(_LINKED, ignore_errors=True)
         _LINKED.mkdir(parents=True)
-        # With this ending in the package, Python would take it for a module of the machine, and many projects would not commit it.
-        shutil.copyfile(Path(_compiled.__file__).with_name("_codec.wasm"), _CODEC)
+        # In the package, Python would take `.so` for a module of the machine. Many projects commit neither `.so` nor `.wasm`.
+        shutil.copyfile(Path(_compiled.__file__).with_name("_codec.wasm32"), _CODEC)
         for package in self.site.packages.values():
             for name in (name for name in package.files if name.endswith(".so")):
                 file = self.site.folder / name
