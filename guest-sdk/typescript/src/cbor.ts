@@ -6,7 +6,7 @@ import { type DateTexts, type Encoded, encode } from "./encoder";
 import { DecodeError } from "./errors";
 import { isJson, textOfJson } from "./json";
 import { PYTHON_EXACT, plainOfPython } from "./python-form";
-import { sharedDate, sharedSet, textOfDate, timeOfText } from "./shared-tags";
+import { dateOfOwnText, sharedDate, sharedSet, timeOfText } from "./shared-tags";
 import { textOf } from "./text";
 import { UUID_TAG, Uuid } from "./uuid";
 
@@ -138,8 +138,9 @@ function valueOfTag(tag: number, item: unknown, isExact: boolean, dates: DateTex
 }
 
 function dateOf(text: string, isExact: boolean, dates: DateTexts | undefined): Date | undefined {
-  const time = timeOfText(text);
+  const own = dateOfOwnText(text);
+  const time = own?.getTime() ?? timeOfText(text);
   if (Number.isNaN(time)) return undefined;
   dates?.set(time, dates.has(time) && dates.get(time) !== text ? undefined : text);
-  return isExact && textOfDate(new Date(time)) === text ? new Date(time) : sharedDate(text, time);
+  return isExact && own !== undefined ? own : sharedDate(text, time);
 }

@@ -139,6 +139,8 @@ class Encoder {
     // Objects of the bindings belong to another realm, so types are known by their names.
     const type = Object.prototype.toString.call(value).slice(8, -1);
     if (type === "Object" && isPlain(prototype)) return this.#properties(value, depth);
+    // Each row of a table can have a date, so the usual one skips the other tests.
+    if (type === "Date" && prototype === Date.prototype && Reflect.ownKeys(value).length === 0) return this.#date(value as Date, depth);
     const { name = "", isBuffer } = (prototype?.constructor ?? {}) as { name?: string; isBuffer?: unknown };
     const className = name === "Object" ? "" : name;
     const what = className === "" ? "an object with a prototype of its own" : `an instance of ${className}`;

@@ -64,7 +64,6 @@ function countOfItems(container: object, depth: number): number {
   let at = parts.length;
   let count = at + 1;
   let length = at;
-  if (at > MAX_CHARACTERS) return NaN;
   // A further key is a symbol, a hidden property, or a property of an array.
   if (ownKeys(container).length !== (parts === container ? count : at)) return NaN;
   while (at !== 0) {

@@ -8,6 +8,8 @@ export const SET_TAG = 258;
 /** RFC 3339. */
 const DATE = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
 
+const [FIRST_TIME, LAST_TIME] = [Date.parse("0000-01-01T00:00:00.000Z"), Date.parse("9999-12-31T23:59:59.999Z")];
+
 /** For each of them, what it is written as now. */
 const shared = new WeakMap<object, () => Tagged>();
 
@@ -18,8 +20,14 @@ export function sharedTagOf(value: object): Tagged | undefined {
 
 /** `undefined` for a date that is invalid, or whose year has more than four digits. */
 export function textOfDate(date: Date): string | undefined {
-  const text = Number.isNaN(date.getTime()) ? "" : date.toISOString().replace("Z", "+00:00");
-  return DATE.test(text) ? text : undefined;
+  const time = date.getTime();
+  return time >= FIRST_TIME && time <= LAST_TIME ? `${date.toISOString().slice(0, -1)}+00:00` : undefined;
+}
+
+/** The date whose `textOfDate` is this text. It needs no regular expression, which a component interprets. */
+export function dateOfOwnText(text: string): Date | undefined {
+  const date = text.length === "2000-01-01T00:00:00.000+00:00".length ? new Date(text) : undefined;
+  return date !== undefined && textOfDate(date) === text ? date : undefined;
 }
 
 /** NaN for a text that no `Date` stands for, such as that of a leap second. */

@@ -4,7 +4,7 @@
 //! values and keys with parts are declined.
 
 use crate::python::{Object, Python, View};
-use crate::{MAX_DEPTH, Result, Stop, first, major};
+use crate::{HALF_NAN, MAX_DEPTH, Result, Stop, first, major};
 
 /// Records repeat their keys, and Python would otherwise allocate and hash each one again.
 const KNOWN_KEYS: usize = 64;
@@ -88,7 +88,8 @@ impl<'a, 'py> Decoder<'a, 'py> {
     /// `None` for any other item.
     fn scalar(&mut self, first: u8, argument: Option<u64>) -> Result<Option<Object<'py>>> {
         let (py, Some(argument)) = (self.py, argument) else { return Ok(None) };
-        let float = |value: f64| value.is_finite().then(|| py.float(value));
+        // The codec in Python decides what becomes of the payload of a NaN.
+        let float = |value: f64| (!value.is_nan()).then(|| py.float(value));
         let scalar = match (first >> 5, first) {
             (major::UNSIGNED, _) => Some(py.unsigned(argument)),
             (major::NEGATIVE, _) => i64::try_from(argument).ok().map(|argument| py.integer(-1 - argument)),
@@ -96,6 +97,7 @@ impl<'a, 'py> Decoder<'a, 'py> {
             (major::TEXT, _) => Some(py.text(self.take(argument)?)),
             (_, first::FALSE | first::TRUE) => Some(Ok(py.bool(first == first::TRUE))),
             (_, first::NULL) => Some(Ok(py.none())),
+            (_, first::HALF) if argument == HALF_NAN => Some(py.float(f64::NAN)),
             (_, first::HALF) => u16::try_from(argument).ok().map(half).and_then(float),
             (_, first::SINGLE) => u32::try_from(argument).ok().map(|bits| f32::from_bits(bits).into()).and_then(float),
             (_, first::DOUBLE) => float(f64::from_bits(argument)),
@@ -129,11 +131,12 @@ impl<'a, 'py> Decoder<'a, 'py> {
     }
 }
 
-/// A float of 16 bits. One that is not finite is NaN.
+/// A float of 16 bits.
 fn half(bits: u16) -> f64 {
     let (exponent, fraction) = (bits >> 10 & 31, f64::from(bits & 0x3ff));
     let units = match exponent {
         0 => fraction,
+        31 if fraction == 0.0 => f64::INFINITY,
         31 => f64::NAN,
         _ => (1024.0 + fraction) * f64::from(1_u32 << (exponent - 1)),
     };

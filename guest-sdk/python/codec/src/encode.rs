@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use crate::python::{Object, Python, View};
-use crate::{MAX_DEPTH, Result, Stop, first, major};
+use crate::{HALF_NAN, MAX_DEPTH, Result, Stop, first, major};
 
 pub(crate) fn dumps<'py>(py: Python<'py>, value: &Object<'py>, replace_other: &Object<'py>) -> Result<Object<'py>> {
     let mut encoder = Encoder { py, replace_other, out: Vec::new(), open: [0; MAX_DEPTH + 1] };
@@ -31,12 +31,12 @@ impl<'py> Encoder<'_, 'py> {
             View::Integer(value @ 0..) => self.head(major::UNSIGNED, value.unsigned_abs()),
             View::Integer(value) => self.head(major::NEGATIVE, (!value).unsigned_abs()),
             View::Float(value) if value.is_finite() => self.number(first::DOUBLE, value.to_bits(), 8),
+            View::Float(value) if value.is_nan() => self.number(first::HALF, HALF_NAN, 2),
+            View::Float(infinity) => self.number(first::HALF, if infinity > 0.0 { 0x7c00 } else { 0xfc00 }, 2),
             View::Text(text) => self.head(major::TEXT, text.len() as u64).and_then(|()| self.write(text)),
             View::Bytes(bytes) => self.head(major::BYTES, bytes.len() as u64).and_then(|()| self.write(bytes)),
             View::List(_) | View::Dict(_) => self.parts(value, value, depth),
-            View::Float(_) | View::Other => {
-                self.parts(value, &self.replace_other.call(value, &self.py.unsigned(depth as u64)?)?, depth)
-            }
+            View::Other => self.parts(value, &self.replace_other.call(value, &self.py.unsigned(depth as u64)?)?, depth),
         }
     }
 

@@ -16,6 +16,9 @@ mod python;
 /// As in `_classes.py`. It also bounds the recursion here.
 const MAX_DEPTH: usize = 100;
 
+/// The 16 bits with which every NaN is written.
+const HALF_NAN: u64 = 0x7e00;
+
 /// The major types of CBOR.
 mod major {
     pub(crate) const UNSIGNED: u8 = 0;
