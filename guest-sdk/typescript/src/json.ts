@@ -11,8 +11,8 @@ const MAX_DEPTH = 100;
 /** With more characters for each item, a value is mostly long texts. CBOR only copies those, and JSON has to escape them. */
 const MAX_CHARACTERS_PER_ITEM = 256;
 
-/** JSON needs several times the memory of CBOR: an escape takes up to six characters, and the engine copies the text. */
-const MAX_CHARACTERS = 2 ** 20;
+/** In characters and items. JSON needs several times the memory of CBOR: an escape takes up to six characters, and the engine copies the text. */
+const MAX_SIZE = 2 ** 20;
 
 const [DECODER, ENCODER] = [new TextDecoder(), new TextEncoder()];
 
@@ -44,41 +44,42 @@ export function jsonOf(value: unknown): string | undefined {
 /** Whether it is an array or an object that `JSON.stringify` keeps as it is, and that is neither very large nor mostly long texts. */
 export function fitsJson(value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
-  characters = 0;
-  return countOfItems(value, MAX_DEPTH) * MAX_CHARACTERS_PER_ITEM >= characters;
-}
-
-/** Those of the texts that `countOfItems` has met, and one for each item. */
-let characters = 0;
-
-// A component interprets the function below, so each look-up counts, and a leaf costs no call.
-const { getPrototypeOf, ownKeys } = Reflect;
-const { values: valuesOf, prototype: OBJECT } = Object;
-const { isArray, prototype: ARRAY } = Array;
-
-/** NaN if JSON would change a part, or if the value is too large. */
-function countOfItems(container: object, depth: number): number {
-  const prototype = getPrototypeOf(container);
-  const parts: unknown[] | undefined = prototype === OBJECT ? valuesOf(container) : prototype === ARRAY && isArray(container) ? container : undefined;
-  if (parts === undefined || depth === 0 || (container as Partial<Date>).toJSON !== undefined) return NaN;
-  let at = parts.length;
-  let count = at + 1;
-  let length = at;
-  // A further key is a symbol, a hidden property, or a property of an array.
-  if (ownKeys(container).length !== (parts === container ? count : at)) return NaN;
-  while (at !== 0) {
-    const part = parts[--at];
-    if (typeof part === "string") {
-      length += part.length;
-    } else if (typeof part === "number") {
-      if (!(part >= 1 && part < 2 ** 53) && !fitsNumber(part)) return NaN;
-    } else if (typeof part === "object") {
-      if (part !== null && !((count += countOfItems(part, depth - 1)) > 0)) return NaN;
-    } else if (typeof part !== "boolean" && (part !== undefined || parts === container)) {
-      return NaN;
+  // A component interprets this, so each call and each look-up counts. That is why it goes level by level, with local variables.
+  const { getPrototypeOf, ownKeys } = Reflect;
+  const { values: valuesOf, prototype: OBJECT } = Object;
+  const { isArray, prototype: ARRAY } = Array;
+  let level: { toJSON?: unknown }[] = [value];
+  let items = 1;
+  let characters = 0;
+  for (let depth = 0; depth < MAX_DEPTH; depth++) {
+    const next: object[] = [];
+    let found = 0;
+    for (let index = level.length; index !== 0; ) {
+      const container = level[--index] as { toJSON?: unknown };
+      const prototype = getPrototypeOf(container);
+      const isList = prototype !== OBJECT;
+      if ((isList && !(prototype === ARRAY && isArray(container))) || container.toJSON !== undefined) return false;
+      const parts: unknown[] = isList ? (container as unknown[]) : valuesOf(container);
+      let at = parts.length;
+      // A further key is a symbol, a hidden property, or a property of an array.
+      if ((items += at) + characters > MAX_SIZE || ownKeys(container).length !== (isList ? at + 1 : at)) return false;
+      while (at !== 0) {
+        const part = parts[--at];
+        if (typeof part === "string") {
+          characters += part.length;
+        } else if (typeof part === "number") {
+          if (!(part >= 1 && part < 2 ** 53) && !fitsNumber(part)) return false;
+        } else if (typeof part === "object") {
+          if (part !== null) next[found++] = part;
+        } else if (typeof part !== "boolean" && (part !== undefined || isList)) {
+          return false;
+        }
+      }
     }
+    if (found === 0) return items + characters <= MAX_SIZE && characters <= items * MAX_CHARACTERS_PER_ITEM;
+    level = next;
   }
-  return (characters += length) > MAX_CHARACTERS ? NaN : count;
+  return false;
 }
 
 /** The host would take a large float for an integer. It also shortens more of the tiny floats than the codec does. */
