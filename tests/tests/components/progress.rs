@@ -79,9 +79,10 @@ impl Site {
     }
 
     /// Hosts and tenants alternate with the number of the call.
-    async fn read(&self, call: u32, page: &str) -> Option<u64> {
+    async fn read(&self, call: u32, page: &str) -> Result<u64, String> {
         let (plugin, page) = (&self.plugins[call as usize % 4].1, format!("{page} {}", TENANTS[call as usize % 2]));
-        plugin.call(move |pages, store| Box::pin(async move { pages.call_look_up(store, &page).await })).await.ok()?.ok()
+        let called = plugin.call(move |pages, store| Box::pin(async move { pages.call_look_up(store, &page).await })).await;
+        called.map_err(|error| error.to_string())?
     }
 }
 
@@ -93,7 +94,7 @@ async fn plugins_are_served_again_after_one_slow_query() {
         site.read(call, "report").await
     }))
     .await;
-    assert!(pages[0].is_none() && pages[60..].iter().all(Option::is_some), "{pages:?}");
+    assert!(pages[0].is_err() && pages[60..].iter().all(Result::is_ok), "{pages:?}");
     assert_eq!(TENANTS.map(|name| QUERIES.lock().unwrap()[&format!("report {name}")]), [2, 2]);
 }
 
@@ -114,7 +115,7 @@ async fn plugins_get_current_values_during_an_import() {
         sleep(call * GAP / 3).await;
         let oldest = announced.load(SeqCst);
         let version = site.read(call, "home").await;
-        assert!(version >= Some(oldest), "call {call} got {version:?} after {oldest}");
+        assert!(version.as_ref().is_ok_and(|version| *version >= oldest), "call {call} got {version:?} after {oldest}");
     }));
     tokio::select! {
         () = import => {}
