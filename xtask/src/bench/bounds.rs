@@ -14,8 +14,8 @@ const EVERYDAY: [Call; 5] = [
 ];
 
 const FURTHER: [Call; 4] = [
-    ("cache-compute-miss", [2, 45, 394]),
-    ("cache-compute-miss-tagged", [3, 999, 999]),
+    ("cache-compute-miss", [2, 49, 394]),
+    ("cache-compute-miss-tagged", [3, 131, 502]),
     ("plugin-readme", [5, 244, 229]),
     ("plugin-readme-reuse", [5, 146, 229]),
 ];
