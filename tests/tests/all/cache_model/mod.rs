@@ -18,7 +18,7 @@ use bellwether_tests::{Cluster, Sentinel, Server};
 use clients::Clients;
 use model::Model;
 use near::Copies;
-use operations::{Operation, Update, operations};
+use operations::{Operation, Outcome, Update, operations};
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use tokio::runtime::Builder;
@@ -128,6 +128,7 @@ fn matches_model(url: &str, servers: &[&Server], runtime: &mut Builder, cases: u
 async fn run_case(mut clients: Clients, operations: &[Operation]) -> bool {
     let (mut model, mut copies) = (Model::default(), Copies::default());
     for (step, operation) in operations.iter().enumerate() {
+        let allows_either = model.allows_either(operation);
         let expected = model.perform(operation, step as u64);
         let end = Instant::now() + PATIENCE;
         let mut given = clients.perform(operation, step as u64).await;
@@ -138,7 +139,9 @@ async fn run_case(mut clients: Clients, operations: &[Operation]) -> bool {
         if clients.is_ambiguous() {
             return false;
         }
-        assert_eq!(given, expected, "operation {step}, {operation:?}");
+        if !(allows_either && matches!(given, Outcome::Is(_))) {
+            assert_eq!(given, expected, "operation {step}, {operation:?}");
+        }
         copies.note(operation, step as u64, &given, |key| model.stored(*key));
     }
     true

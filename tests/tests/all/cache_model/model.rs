@@ -137,6 +137,7 @@ impl Model {
                     pending.tags.extend(tags.iter().filter(|tag| !pending.tags.contains(tag)).copied().collect::<Vec<_>>());
                     let origin = Origin::new(*who, *life, true);
                     let tagged = self.tags.assign(&pending.tags, origin.is_gone(*life));
+                    self.tags.forget_use(&pending.tags, pending.since);
                     Outcome::Is(self.answer(origin, *key, &pending, value, *life, tagged))
                 }
             },
@@ -151,6 +152,11 @@ impl Model {
                 Outcome::Nothing
             }
         }
+    }
+
+    /// Whether the operation may return true or false.
+    pub(crate) fn allows_either(&self, operation: &Operation) -> bool {
+        matches!(operation, Operation::Invalidate(_, tag) if self.tags.is_unused(tag))
     }
 
     /// The stored value of an entry, and whether it has tags.
@@ -231,10 +237,14 @@ impl Model {
         }
         let origin = Origin::new(who, life, false);
         let tagged = self.tags.assign(tags, origin.is_gone(life));
-        for key in keys.iter().collect::<HashSet<_>>() {
+        let keys: HashSet<_> = keys.iter().collect();
+        for &key in &keys {
             match self.promises.remove(&(who, *key)) {
                 None => self.store(origin, *key, value, life, tagged.clone()),
                 Some(pending) => {
+                    if keys.len() == 1 {
+                        self.tags.forget_use(tags, pending.since);
+                    }
                     // A set has no default expiry, even if it answers a `get`.
                     let origin = Origin { is_computed: true, ..origin };
                     self.answer(origin, *key, &PendingClaim { tags: tags.to_vec(), ..pending }, value, life, tagged.clone());
@@ -343,6 +353,7 @@ impl Model {
             return self.give_up(key, pending.claim, true);
         }
         let tagged = self.tags.assign(&pending.tags, false);
+        self.tags.forget_use(&pending.tags, pending.since);
         let is_current = !self.tags.were_invalidated_since(pending.tags.iter().chain(&pending.old), pending.since);
         let is_stored = self.give_up(key, pending.claim, false) && is_current;
         if is_stored {

@@ -22,6 +22,8 @@ struct State {
     generation: Option<Generation>,
     /// When the tag was last invalidated.
     invalidated: Option<Moment>,
+    /// How many calls have needed this generation.
+    uses: u32,
 }
 
 impl Tags {
@@ -30,6 +32,7 @@ impl Tags {
     pub(crate) fn assign(&mut self, tags: &[Tag], gone: bool) -> Tagged {
         let generation = |tag: &Tag| {
             let state = self.states.entry(tag).or_default();
+            state.uses += 1;
             if let Some(generation) = state.generation {
                 return (*tag, generation);
             }
@@ -42,17 +45,30 @@ impl Tags {
         tags.iter().map(generation).collect()
     }
 
+    /// For a computation that began at `since`, and has just been assigned these tags. An invalidated one has ended it, so it has
+    /// not needed that tag's new generation.
+    pub(crate) fn forget_use(&mut self, tags: &[Tag], since: Moment) {
+        for (_, state) in self.states.iter_mut().filter(|(tag, state)| tags.contains(tag) && state.invalidated > Some(since)) {
+            state.uses -= 1;
+        }
+    }
+
+    /// Whether a store may or may not have begun the generation. One that checks the tags in the request of the fill has not.
+    pub(crate) fn is_unused(&self, tag: Tag) -> bool {
+        self.states.get(tag).is_some_and(|state| state.generation.is_some() && state.uses == 0)
+    }
+
     /// Returns whether an entry can have had the tag.
     pub(crate) fn invalidate(&mut self, tag: Tag, now: Moment) -> bool {
         let state = self.states.entry(tag).or_default();
-        state.invalidated = Some(now);
+        (state.invalidated, state.uses) = (Some(now), 0);
         state.generation.take().is_some()
     }
 
     /// Invalidates all known tags.
     pub(crate) fn clear(&mut self, now: Moment) {
         for state in self.states.values_mut().filter(|state| state.generation.is_some() || state.invalidated.is_some()) {
-            *state = State { generation: None, invalidated: Some(now) };
+            *state = State { generation: None, invalidated: Some(now), uses: 0 };
         }
     }
 
