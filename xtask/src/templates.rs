@@ -46,6 +46,9 @@ pub(crate) struct Language {
     bench_handler: Option<BenchHandler>,
 }
 
+/// The usual `parse` of a cache in TypeScript. A guest of the benchmark has it.
+pub(crate) const ZOD: &str = "4.7.4";
+
 /// The benchmark's handler in a language.
 struct BenchHandler {
     source: &'static str,
@@ -209,6 +212,9 @@ impl Language {
             self.build_and_check(steps, program, "http")?;
             let Some(BenchHandler { source, file, check, with_sdk }) = &self.bench_handler else { return Ok(()) };
             let _there = shell.push_dir(self.project(steps, "http"));
+            if self.name == TYPESCRIPT.name {
+                sh(steps, &format!("{} --no-save zod@{ZOD}", self.install))?;
+            }
             with_sdk.iter().chain([source]).try_for_each(|source| {
                 shell.write_file(file, source)?;
                 sh(steps, check)

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use xshell::cmd;
 
 use crate::steps::Steps;
-use crate::templates::{self, Language, PYTHON, TYPESCRIPT};
+use crate::templates::{self, Language, PYTHON, TYPESCRIPT, ZOD};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Guest {
@@ -19,9 +19,6 @@ enum Guest {
     /// The template, unchanged.
     Serializer,
 }
-
-/// The usual `parse` of a cache.
-const ZOD: &str = "4.7.4";
 
 const GUESTS: [(&str, &Language, Guest); 7] = [
     ("python-tickets", &PYTHON, Guest::Tickets),
