@@ -30,9 +30,6 @@ use crate::{entry, output, time};
 /// A guest with a table [guests.NAME] in the configuration is run by its name, as a tenant with the rights and quotas of that table.
 ///
 /// If a guest traps, its message and backtrace are printed on stderr, and the exit status is 134. Its locks are released however it ends.
-///
-/// The stable `wasi:cli` has only success and failure: a guest that calls `exit`, for example `std::process::exit(7)` in Rust, ends with
-/// status 0 or 1.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {

@@ -49,7 +49,7 @@ export class CorruptError extends BellwetherError {
   override readonly name = "CorruptError";
 }
 
-/** A value has no form in CBOR. No call was made. */
+/** A value has no form in CBOR or would come back changed, or an update would lose stored data. Nothing was written. */
 export class EncodeError extends BellwetherError {
   override readonly name = "EncodeError";
 }

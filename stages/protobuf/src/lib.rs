@@ -1,4 +1,5 @@
-//! A serializer: Protocol Buffers, with the schema as a setting. `docs/stages.md` describes its settings, and how values map to messages.
+//! A serializer: Protocol Buffers, with the schema as a setting. `docs/stages.md` describes its settings, and
+//! `docs/reference/stages.md` how values map to messages.
 //!
 //! It converts between CBOR and the wire format item by item. A tree of the value would take thirty times as much memory as its bytes.
 
