@@ -40,6 +40,7 @@ mod resharding;
 mod rights;
 mod several_runtimes;
 mod shared_servers;
+#[path = "../../shared/stepped_clock.rs"]
 mod stepped_clock;
 mod store_faults;
 mod store_outage;

@@ -24,5 +24,7 @@ mod stage_entries;
 mod stage_replacement;
 mod stage_settings;
 mod stage_wasi_0_3;
+#[path = "../../shared/stepped_clock.rs"]
+mod stepped_clock;
 mod stored_data;
 mod tenants;

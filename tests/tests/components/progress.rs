@@ -1,6 +1,10 @@
 //! Plugins with a deadline are served after a slow query, and during an import. Two hosts have two tenants on a cluster.
+//!
+//! Calls arrive on a stepped clock. On the real one, a busy machine would give this thread less CPU time than they need. No call could
+//! then finish its query, and all calls wait for that one query.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -9,11 +13,12 @@ use bellwether::runtime::{Host, Plugin, Tenant};
 use bellwether::wasmtime::component::HasSelf;
 use bellwether::{CallLimits, Runtime};
 use bellwether_tests::Cluster;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select};
 use tokio::time::sleep;
 
 use crate::compiled::{code_cache, compiled};
 use crate::fixtures::within;
+use crate::stepped_clock::timed;
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -89,11 +94,11 @@ impl Site {
 #[tokio::test]
 async fn plugins_are_served_again_after_one_slow_query() {
     let site = Site::start().await;
-    let pages = join_all((0..120).map(async |call| {
+    let reads = join_all((0..120).map(async |call| {
         sleep(call * GAP).await;
         site.read(call, "report").await
-    }))
-    .await;
+    }));
+    let (pages, _) = timed(reads).await;
     assert!(pages[0].is_err() && pages[60..].iter().all(Result::is_ok), "{pages:?}");
     assert_eq!(TENANTS.map(|name| QUERIES.lock().unwrap()[&format!("report {name}")]), [2, 2]);
 }
@@ -117,8 +122,5 @@ async fn plugins_get_current_values_during_an_import() {
         let version = site.read(call, "home").await;
         assert!(version.as_ref().is_ok_and(|version| *version >= oldest), "call {call} got {version:?} after {oldest}");
     }));
-    tokio::select! {
-        () = import => {}
-        _ = reads => {}
-    }
+    timed(select(pin!(import), reads)).await;
 }
