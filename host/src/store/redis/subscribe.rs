@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use redis::{PushInfo, PushKind, Value};
@@ -24,6 +24,7 @@ use super::server::Server;
 use super::topology::{RetryAction, Topology};
 use crate::store::{Notification, Watch};
 use crate::telemetry::fallback::Fallback;
+use crate::util::lock;
 use crate::util::migrating_task::{self, MigratingTask};
 
 /// How long a subscription outlives its last watch. A waiter that takes turns with others is back before that, and need not
@@ -110,7 +111,7 @@ impl Subscriptions {
         let reply = self.0.executor.call(&Request::Publish(channel, STEP_BACK, self.0.topology.publish())).await?;
         let subscribers = usize::try_from(integer(&reply)?).unwrap_or(0);
         // The server counts this process once, with any number of watches.
-        let own_watches = self.0.topics().get(channel).map(|topic| *topic.watches.borrow());
+        let own_watches = lock(&self.0.topics).get(channel).map(|topic| *topic.watches.borrow());
         Ok(own_watches.map_or(subscribers, |watches| subscribers.saturating_sub(1).saturating_add(watches)))
     }
 
@@ -118,7 +119,7 @@ impl Subscriptions {
         let runtime = self.0.topology.home().runtime();
         let mut starts = false;
         let (topic, notifications) = {
-            let mut topics = self.0.topics();
+            let mut topics = lock(&self.0.topics);
             let topic = topics.entry(channel.to_owned()).or_insert_with(|| {
                 starts = true;
                 Arc::new(Topic::new(channel))
@@ -212,12 +213,6 @@ impl Subscription {
     }
 }
 
-impl Inner {
-    fn topics(&self) -> MutexGuard<'_, HashMap<String, Arc<Topic>>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Topic {
     fn new(channel: &str) -> Self {
         let (watches, state) = (watch::Sender::new(0), watch::Sender::new(State::Subscribing));
@@ -227,7 +222,7 @@ impl Topic {
 
     fn listen(&self) -> mpsc::UnboundedReceiver<Notification> {
         let (notifications, heard) = mpsc::unbounded_channel();
-        let mut listeners = self.listeners();
+        let mut listeners = lock(&self.listeners);
         // A channel can be watched for weeks without a message.
         listeners.retain(|listener| !listener.is_closed());
         listeners.push(notifications);
@@ -241,13 +236,9 @@ impl Topic {
         }
     }
 
-    fn listeners(&self) -> MutexGuard<'_, Vec<Listener>> {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notifies all watchers, and drops those that have gone.
     fn notify(&self, event: &Notification) {
-        self.listeners().retain(|listener| listener.send(event.clone()).is_ok());
+        lock(&self.listeners).retain(|listener| listener.send(event.clone()).is_ok());
     }
 
     /// Returns when nobody has watched for a while.
@@ -271,7 +262,7 @@ struct Watching {
 
 impl Drop for Watching {
     fn drop(&mut self) {
-        let _all = self.subscriptions.0.topics();
+        let _all = lock(&self.subscriptions.0.topics);
         self.topic.watches.send_modify(|watches| *watches = watches.saturating_sub(1));
     }
 }
@@ -294,13 +285,13 @@ impl MigratingTask for SubscriptionTask {
 
     fn another(&self, ended: &[Id]) -> Option<Handle> {
         // Locked throughout, so that no new watcher finds a channel that has lost its task.
-        let mut topics = self.subscriptions.0.topics();
+        let mut topics = lock(&self.subscriptions.0.topics);
         let another = self.subscriptions.0.topology.home().present().filter(|home| !ended.contains(&home.id()));
         if another.is_none() {
             topics.remove(&self.topic.channel);
             self.topic.state.send_replace(State::Failed(RequestError::Unreachable("the runtime that listened has ended".into())));
             // A watch may be used in another runtime than the one where it began. This ends it.
-            self.topic.listeners().clear();
+            lock(&self.topic.listeners).clear();
         }
         another
     }
@@ -311,7 +302,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
     let mut pause = PAUSES.0;
     loop {
         {
-            let mut topics = subscriptions.0.topics();
+            let mut topics = lock(&subscriptions.0.topics);
             if *topic.watches.borrow() == 0 {
                 topics.remove(&topic.channel);
                 return;
@@ -363,7 +354,7 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
     let Some(subscriptions) = subscriptions.upgrade() else { return };
     let Some(Value::BulkString(channel)) = push.data.first() else { return };
     let Ok(channel) = std::str::from_utf8(channel) else { return };
-    let topic = subscriptions.topics().get(channel).cloned();
+    let topic = lock(&subscriptions.topics).get(channel).cloned();
     let Some(topic) = topic else { return };
     let is_step_back = matches!(push.data.get(1), Some(Value::BulkString(message)) if message == STEP_BACK.as_bytes());
     match push.kind {

@@ -12,7 +12,7 @@ use std::sync::atomic::{
     AtomicBool, AtomicU64, AtomicUsize,
     Ordering::{Relaxed, SeqCst},
 };
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -21,6 +21,7 @@ use tokio::task::unconstrained;
 use tokio::time::sleep;
 
 use crate::store::home::Home;
+use crate::util::lock;
 
 /// How many requests of a lane are on their way at most.
 const TURNS: u32 = 1024;
@@ -131,7 +132,7 @@ impl Drop for Turn<'_> {
             self.backlog.moves.fetch_add(1, Relaxed);
         }
         if let Some(number) = self.round
-            && let mut round = self.backlog.round()
+            && let mut round = lock(&self.backlog.round)
             && round.number == number
         {
             round.in_use -= self.permit.num_permits();
@@ -153,13 +154,9 @@ impl Shared {
         Arc::clone(&self.turns.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn round(&self) -> MutexGuard<'_, Round> {
-        self.round.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn begin(&self, permit: OwnedSemaphorePermit) -> Turn<'_> {
         let round = self.is_watched.load(Relaxed).then(|| {
-            let mut round = self.round();
+            let mut round = lock(&self.round);
             round.in_use += permit.num_permits();
             round.most_in_use = round.most_in_use.max(round.in_use);
             round.number
@@ -169,14 +166,14 @@ impl Shared {
 
     /// Begins a round, and returns the moves so far.
     fn begin_round(&self) -> u64 {
-        let mut round = self.round();
+        let mut round = lock(&self.round);
         *round = Round { number: round.number + 1, ..Round::default() };
         self.moves.load(Relaxed)
     }
 
     /// Whether nothing has moved in this round, or callers wait while less than half of the turns go round.
     fn has_stalled(&self, moves_before: u64) -> bool {
-        let round = self.round();
+        let round = lock(&self.round);
         self.moves.load(Relaxed) == moves_before
             || round.has_ended && round.most_in_use < TURNS as usize / 2 && self.waiters.load(SeqCst) > 0
     }

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::store::address::{Credentials, CredentialsProvider, Source, decode_password, read_password};
 use crate::store::{home, renewal_thread};
+use crate::util::lock;
 
 /// After this time a query may be stuck, and the next login starts another one beside it.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
@@ -70,7 +71,7 @@ impl CredentialsSource {
 
     /// The last credentials with the rest of their lifetime, unless that is over.
     pub(super) fn last(&self) -> Option<Credentials> {
-        let (credentials, came) = self.state().last.clone()?;
+        let (credentials, came) = lock(&self.state).last.clone()?;
         let Some(lifetime) = credentials.valid_for else { return Some(credentials) };
         Some(credentials.valid_for(lifetime.checked_sub(came.elapsed())?))
     }
@@ -79,12 +80,12 @@ impl CredentialsSource {
     pub(super) fn delay(&self) -> Option<String> {
         let has_last = self.last().is_some();
         let is_needed = |query: &watch::Sender<Option<Answer>>| query.borrow().is_none() && !(has_last && query.is_closed());
-        let waits = self.state().query.as_ref().is_some_and(|(query, _)| is_needed(query));
+        let waits = lock(&self.state).query.as_ref().is_some_and(|(query, _)| is_needed(query));
         waits.then(|| format!("{} has not answered yet: make it faster, or raise `connect_timeout`", self.name()))
     }
 
     fn query(self: &Arc<Self>) -> watch::Receiver<Option<Answer>> {
-        let (mut state, runtime) = (self.state(), Handle::current());
+        let (mut state, runtime) = (lock(&self.state), Handle::current());
         let is_shared = home::is_shared_thread(runtime.id());
         // A query from before the store has moved may be on a runtime that idles.
         if let Some((query, began)) = &state.query
@@ -121,10 +122,6 @@ impl CredentialsSource {
     fn no_answer(&self) -> NoCredentials {
         NoCredentials::Now(format!("{} ended without an answer", self.name()))
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// A query under way. It has an answer when it is dropped, also after a panic or with its runtime.
@@ -144,7 +141,7 @@ impl Query {
             }
         };
         if let Ok(credentials) = &answer {
-            self.source.state().last = Some((credentials.clone(), Instant::now()));
+            lock(&self.source.state).last = Some((credentials.clone(), Instant::now()));
         }
         self.answer.send_replace(Some(answer));
     }

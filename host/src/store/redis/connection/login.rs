@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
@@ -13,6 +13,7 @@ use super::credentials::{CredentialsSource, NoCredentials, read};
 use super::request_error::RequestError;
 use crate::error::{Error, Invalid};
 use crate::store::address::{Credentials, CredentialsProvider, Login, Source};
+use crate::util::lock;
 
 /// The login for servers of one kind.
 #[derive(Debug, Clone)]
@@ -93,7 +94,7 @@ impl Renewals {
 impl StreamingCredentialsProvider for Renewals {
     /// The driver subscribes twice: first for the login itself, of which it uses the first credentials, and then for renewals.
     fn subscribe(&self) -> Pin<Box<dyn Stream<Item = RedisResult<BasicAuth>> + Send + 'static>> {
-        if let Some(first) = self.first.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(first) = lock(&self.first).take() {
             return stream::iter([Ok(first)]).boxed();
         }
         let state = (self.authenticator.clone(), self.server.clone(), Some(self.lifetime));

@@ -6,7 +6,7 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use super::Effect;
 use super::deadline::BackgroundTask;
 use super::elements::Elements;
 use super::stream::{Stream, Transport};
+use crate::util::lock;
 
 /// How many bytes the driver reads before their callers run, and it sends their next requests. If it read all replies first, the
 /// server would be idle while the callers work, and they while it does.
@@ -82,7 +83,7 @@ impl Socket {
     /// Prepares it for a driver on the current runtime, and returns whether that is a new one.
     pub(super) fn move_here(&self) -> bool {
         let moves = self.driver.move_here();
-        if moves && self.stream().as_mut().is_none_or(|stream| stream.move_here().is_err()) {
+        if moves && lock(&self.stream).as_mut().is_none_or(|stream| stream.move_here().is_err()) {
             self.reset();
         }
         moves
@@ -151,7 +152,7 @@ impl Socket {
 
     /// Closes it now, without sending or receiving the rest.
     pub(super) fn reset(&self) {
-        if let Some(stream) = self.stream().take() {
+        if let Some(stream) = lock(&self.stream).take() {
             stream.reset();
         }
         self.was_reset.notify_one();
@@ -159,7 +160,7 @@ impl Socket {
 
     /// Whether the server has closed it while it was quiet. The driver learns that only when its runtime runs.
     pub(super) fn has_ended(&self) -> bool {
-        !self.waits() && self.stream().as_ref().is_none_or(Stream::has_ended)
+        !self.waits() && lock(&self.stream).as_ref().is_none_or(Stream::has_ended)
     }
 
     /// A number that changes while bytes move.
@@ -179,7 +180,7 @@ impl Socket {
 
     /// Whether the system has bytes that the driver has not read yet. Then this process is late, and not the server.
     pub(super) fn has_input(&self) -> bool {
-        self.stream().as_ref().is_some_and(Stream::has_input)
+        lock(&self.stream).as_ref().is_some_and(Stream::has_input)
     }
 
     /// The TLS error, if there was one. It may come after the handshake, if a server rejects the client's certificate.
@@ -200,12 +201,8 @@ impl Socket {
         }
     }
 
-    fn stream(&self) -> MutexGuard<'_, Option<Stream>> {
-        self.stream.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn poll<T>(&self, step: impl FnOnce(Pin<&mut dyn Transport>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        match &mut *self.stream() {
+        match &mut *lock(&self.stream) {
             Some(stream) => step(Pin::new(stream.transport())),
             None => Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "closed after a request had no reply"))),
         }
@@ -243,7 +240,7 @@ impl Drop for DriverStream {
     fn drop(&mut self) {
         self.socket.retire();
         self.socket.driver_ended.store(true, Ordering::SeqCst);
-        self.socket.stream().take();
+        lock(&self.socket.stream).take();
     }
 }
 

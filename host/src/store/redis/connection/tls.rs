@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -20,6 +20,7 @@ use super::request_error::RequestError;
 use super::stream::{Stream, tcp};
 use crate::store::address::{Endpoint, Tls, Verify};
 use crate::tls::{self, NameCheck, Trust};
+use crate::util::lock;
 
 /// The TLS settings for servers of one kind.
 pub(super) struct TlsConnector {
@@ -54,7 +55,7 @@ impl TlsConnector {
                 (self.settings.clone(), self.config.clone(), self.reading.clone().lock_owned().await);
             let read = move || {
                 match client_config(&settings) {
-                    Ok(new) => *config.lock().unwrap_or_else(PoisonError::into_inner) = new,
+                    Ok(new) => *lock(&config) = new,
                     Err(why) => tracing::warn!("the earlier certificates stay in use, because the store's address {why}"),
                 }
                 drop(reading);
@@ -64,7 +65,7 @@ impl TlsConnector {
         if self.settings.roots.is_some() || self.shows_certificate {
             let _ = timeout(SLOW_FILES, reload).await;
         }
-        self.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.config).clone()
     }
 
     /// Connects to a server. The TLS handshake has to end by the deadline.

@@ -9,7 +9,7 @@ use std::fmt;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::{select_all, try_join_all};
@@ -26,6 +26,7 @@ use crate::store::redis::server::Server;
 use crate::store::redis::topology::Topology;
 use crate::store::redis::topology::role::Role;
 use crate::store::redis::topology::slots::{Shard, shards};
+use crate::util::lock;
 use crate::util::migrating_task::{self, MigratingTask};
 
 /// The shortest and the longest pause before another attempt to track; doubled each time.
@@ -82,7 +83,7 @@ impl Tracker {
     pub(crate) fn track(&self, prefix: &str, listener: Arc<dyn InvalidationListener>) -> Box<dyn Send + Sync> {
         let runtime = self.0.topology.home().runtime();
         let (number, starts) = {
-            let mut tracked = self.0.tracked();
+            let mut tracked = lock(&self.0.tracked);
             let number = tracked.next;
             tracked.next += 1;
             tracked.listeners.insert(number, TrackedEntries { prefix: prefix.to_owned(), listener });
@@ -97,13 +98,9 @@ impl Tracker {
 }
 
 impl Inner {
-    fn tracked(&self) -> MutexGuard<'_, Tracked> {
-        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// What is tracked now. `None` ends the task.
     fn all(&self) -> Option<HashMap<u64, TrackedEntries>> {
-        let mut tracked = self.tracked();
+        let mut tracked = lock(&self.tracked);
         tracked.runs = !tracked.listeners.is_empty();
         tracked.runs.then(|| tracked.listeners.clone())
     }
@@ -118,7 +115,7 @@ impl Inner {
         if push.kind != PushKind::Invalidate {
             return;
         }
-        let listeners: Vec<_> = self.tracked().listeners.values().cloned().collect();
+        let listeners: Vec<_> = lock(&self.tracked).listeners.values().cloned().collect();
         let Some(Value::Array(keys)) = push.data.first() else {
             // All keys were deleted, or may have been.
             return listeners.iter().for_each(|entries| entries.listener.all_changed());
@@ -143,7 +140,7 @@ impl Tracked {
 impl Drop for TrackingGuard {
     fn drop(&mut self) {
         if let Some(inner) = self.0.upgrade() {
-            inner.tracked().listeners.remove(&self.1);
+            lock(&inner.tracked).listeners.remove(&self.1);
             inner.changed.notify_one();
         }
     }
@@ -163,12 +160,12 @@ impl MigratingTask for TrackingTask {
     }
 
     fn another(&self, ended: &[Id]) -> Option<Handle> {
-        let listeners: Vec<_> = self.0.tracked().listeners.values().map(|entries| entries.listener.clone()).collect();
+        let listeners: Vec<_> = lock(&self.0.tracked).listeners.values().map(|entries| entries.listener.clone()).collect();
         // Before tracking begins again and copies are trusted.
         for listener in &listeners {
             listener.doubt();
         }
-        let mut tracked = self.0.tracked();
+        let mut tracked = lock(&self.0.tracked);
         let another = self.0.topology.home().present().filter(|home| !ended.contains(&home.id()));
         tracked.runs = another.is_some();
         drop(tracked);
@@ -307,11 +304,11 @@ impl TrackingSession {
     async fn successor(&self, inner: &Arc<Inner>, listeners: &mut HashMap<u64, TrackedEntries>) -> Option<Self> {
         // Caches that come in quick succession share one new connection.
         let earliest = Instant::now() + PAUSES.0;
-        while inner.tracked().is_same(listeners) {
+        while lock(&inner.tracked).is_same(listeners) {
             inner.changed.notified().await;
         }
         sleep_until(earliest).await;
-        let wanted = Some(inner.tracked().listeners.clone()).filter(|wanted| !wanted.is_empty())?;
+        let wanted = Some(lock(&inner.tracked).listeners.clone()).filter(|wanted| !wanted.is_empty())?;
         let next = start_tracking(inner, &wanted).await.ok()?;
         // These replies arrive after the reports of all changes from before the new session.
         let deadline = Instant::now() + inner.timeout;
@@ -332,10 +329,10 @@ impl TrackingSession {
 
     /// Lets copies be served until the next reply of a feed is overdue.
     fn extend_trust(&self, inner: &Inner) {
-        let Some(heard) = self.heard.iter().map(|heard| *heard.lock().unwrap_or_else(PoisonError::into_inner)).min() else {
+        let Some(heard) = self.heard.iter().map(|heard| *lock(heard)).min() else {
             return;
         };
-        let listeners: Vec<_> = inner.tracked().listeners.values().map(|entries| Arc::clone(&entries.listener)).collect();
+        let listeners: Vec<_> = lock(&inner.tracked).listeners.values().map(|entries| Arc::clone(&entries.listener)).collect();
         for listener in listeners {
             listener.trust_until(heard + CHECK + inner.timeout);
         }
@@ -378,7 +375,7 @@ impl TrackingSession {
                         match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
                             // The reply comes after the reports of all earlier changes.
                             Some(Ok(true)) => {
-                                *heard.lock().unwrap_or_else(PoisonError::into_inner) = asked;
+                                *lock(heard) = asked;
                                 self.extend_trust(inner);
                             }
                             Some(Ok(false)) => return true,

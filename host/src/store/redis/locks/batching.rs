@@ -4,7 +4,7 @@
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -22,6 +22,7 @@ use crate::store::redis::executor::Executor;
 use crate::store::redis::proxy;
 use crate::store::redis::scripts::lock_batch::{BatchedRequest, LockBatch, Operation};
 use crate::store::redis::scripts::request::Request;
+use crate::util;
 
 /// How many requests have to be under way before further ones are collected. Fewer do not pay for the task.
 const BUSY: usize = 4;
@@ -72,7 +73,7 @@ impl Batching {
 
     /// Adds a request to the open batch, or drops it.
     fn add(self: &Arc<Self>, request: BatchedRequest, runtime: &Handle, now: Instant) {
-        let mut open = self.open();
+        let mut open = util::lock(&self.open);
         // Its runtime may idle, and would keep all others from sending batches.
         open.take_if(|batch| batch.runtime != runtime.id() && batch.opened + UNSENT <= now);
         let is_new = open.is_none();
@@ -113,17 +114,9 @@ impl Batching {
             Err(fault) if fault.code() == "OOM" => {}
             reply => {
                 tracing::debug!(?reply, "the server refuses a batch: requests for locks are sent one by one for a while");
-                *self.paused_until() = Some(Instant::now() + PAUSE);
+                *util::lock(&self.paused_until) = Some(Instant::now() + PAUSE);
             }
         }
-    }
-
-    fn paused_until(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn open(&self) -> MutexGuard<'_, Option<OpenBatch>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -140,7 +133,7 @@ impl UnderWay<'_> {
             return None;
         }
         let (runtime, begun) = (Handle::try_current().ok()?, Instant::now());
-        if *batching.paused_until() > Some(begun) {
+        if *util::lock(&batching.paused_until) > Some(begun) {
             return None;
         }
         let (reply, replied) = oneshot::channel();
@@ -149,7 +142,7 @@ impl UnderWay<'_> {
         if let Ok(reply) = timeout_at(begun + UNSENT, replied.as_mut()).await {
             return reply.ok();
         }
-        let unsent = batching.open().take_if(|batch| batch.opened <= begun);
+        let unsent = util::lock(&batching.open).take_if(|batch| batch.opened <= begun);
         drop(unsent);
         // The task has the time limit.
         replied.await.ok()
@@ -172,7 +165,7 @@ struct BatchTask {
 impl BatchTask {
     /// A task that is late can find the batch of another runtime, whose callers must not depend on this one.
     fn take(&self) -> Option<OpenBatch> {
-        self.batching.open().take_if(|batch| batch.runtime == self.runtime)
+        util::lock(&self.batching.open).take_if(|batch| batch.runtime == self.runtime)
     }
 
     async fn run(mut self) {

@@ -4,7 +4,7 @@
 //! the Sentinels demote it, and does not have what is written to the new one meanwhile.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
@@ -17,6 +17,7 @@ use super::connection::connector::Connector;
 use super::connection::request_error::RequestError;
 use super::connection::{OpenConnection, Path};
 use super::server::{ADDRESS_CHECK, Authority, Server};
+use crate::util::lock;
 
 pub(super) mod discovery;
 pub(super) mod reply;
@@ -147,15 +148,15 @@ impl Sentinels {
 impl Name {
     /// The Sentinels that it leads to. There is at least one.
     async fn sentinels(&self) -> Vec<Arc<Server>> {
-        if self.known().is_empty() {
+        if lock(&self.sentinels).is_empty() {
             self.resolve().await;
         }
-        self.known().clone()
+        lock(&self.sentinels).clone()
     }
 
     /// Returns when it leads to other Sentinels than these.
     async fn until_other_than(&self, sentinels: &[Arc<Server>]) {
-        while self.known().iter().map(Arc::as_ptr).eq(sentinels.iter().map(Arc::as_ptr)) {
+        while lock(&self.sentinels).iter().map(Arc::as_ptr).eq(sentinels.iter().map(Arc::as_ptr)) {
             sleep(ADDRESS_CHECK).await;
             self.resolve().await;
         }
@@ -164,7 +165,7 @@ impl Name {
     /// Looks the name up. If that fails, the known Sentinels stay. One that keeps its address keeps its connection.
     async fn resolve(&self) {
         let found = self.connector.for_each_server().await;
-        let mut known = self.known();
+        let mut known = lock(&self.sentinels);
         let sentinel = |connector: Connector| {
             let same = known.iter().find(|sentinel| sentinel.connector().pinned() == connector.pinned()).cloned();
             same.unwrap_or_else(|| Server::new(connector, self.timeout, Authority::None))
@@ -174,10 +175,6 @@ impl Name {
             Err(_) if known.is_empty() => vec![sentinel(self.connector.clone())],
             Err(_) => return,
         };
-    }
-
-    fn known(&self) -> MutexGuard<'_, Vec<Arc<Server>>> {
-        self.sentinels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -22,6 +22,7 @@ use super::sentinel::Sentinels;
 use super::topology::survey::Survey;
 use crate::store::sending::in_queue;
 use crate::telemetry::fallback::Fallback;
+use crate::util::lock;
 
 mod probes;
 mod state;
@@ -150,7 +151,7 @@ impl Server {
     pub(crate) fn keep_locks_apart(&self) -> bool {
         if !self.is_apart(Path::Locks)
             && Path::Shared.of(&self.requests).backlogs.iter().any(Backlog::is_in_use)
-            && self.known().locks_shared_until < Some(Instant::now())
+            && lock(&self.known).locks_shared_until < Some(Instant::now())
         {
             self.are_locks_apart.store(true, Ordering::Relaxed);
         }
@@ -175,7 +176,7 @@ impl Server {
                 }
             }
             Fallback::SharedLockRequest.count();
-            self.known().locks_shared_until = Some(Instant::now() + self.timeout);
+            lock(&self.known).locks_shared_until = Some(Instant::now() + self.timeout);
             self.are_locks_apart.store(false, Ordering::Relaxed);
         }
         self.connect_by(self.connection(path), None, deadline).await
@@ -231,7 +232,7 @@ impl Server {
     /// Opens a connection, and compares whom it has reached with the server of the others.
     async fn dial(self: Arc<Self>, number: u64, purpose: Purpose) -> Opened {
         let (attempt, preferred) = {
-            let state = &mut self.known().state;
+            let state = &mut lock(&self.known).state;
             (state.begin_attempt(), state.identity().and_then(|identity| identity.peer))
         };
         let listens = purpose.on_push.is_some();
@@ -273,7 +274,7 @@ impl Server {
     }
 
     fn connections(&self) -> Vec<Arc<OpenConnection>> {
-        self.known().connections.iter().filter_map(Weak::upgrade).filter(|live| !live.is_closed()).collect()
+        lock(&self.known).connections.iter().filter_map(Weak::upgrade).filter(|live| !live.is_closed()).collect()
     }
 
     /// Waits until this many requests may be sent. Also returns from when their time counts: a backlog costs them none, unless it
@@ -304,12 +305,12 @@ impl Server {
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.has_trouble.load(Ordering::Relaxed) && matches!(self.known().state.condition(), Condition::Down { .. })
+        self.has_trouble.load(Ordering::Relaxed) && matches!(lock(&self.known).state.condition(), Condition::Down { .. })
     }
 
     /// The error with which this many requests that began at `begun` fail at once, if the server is down.
     pub(crate) fn refusal(self: &Arc<Self>, begun: Instant, requests: usize) -> Option<RequestError> {
-        let fault = self.known().state.refusal(begun, Instant::now(), &self.connector.target)?;
+        let fault = lock(&self.known).state.refusal(begun, Instant::now(), &self.connector.target)?;
         metrics::refused(&self.connector.target, requests);
         probes::recover(self);
         Some(fault)
@@ -317,7 +318,7 @@ impl Server {
 
     /// Whether to send a write that began at `begun`.
     pub(crate) fn admit_write(&self, begun: Instant) -> WriteAdmission {
-        if self.has_trouble.load(Ordering::Relaxed) { self.known().state.admit_write(begun) } else { WriteAdmission::Sent }
+        if self.has_trouble.load(Ordering::Relaxed) { lock(&self.known).state.admit_write(begun) } else { WriteAdmission::Sent }
     }
 
     /// Records a request that could not be sent, or got no sign of life.
@@ -331,22 +332,22 @@ impl Server {
 
     /// Whether to wait for the end of a temporary state that the server has just reported.
     pub(crate) fn waits(&self) -> bool {
-        self.known().state.waits(Instant::now(), self.timeout)
+        lock(&self.known).state.waits(Instant::now(), self.timeout)
     }
 
     /// Whether there ever was a connection.
     pub(crate) fn was_connected(&self) -> bool {
-        self.known().state.identity().is_some()
+        lock(&self.known).state.identity().is_some()
     }
 
     /// When it was last started again, as far as that is known.
     pub(crate) fn restarted_at(&self) -> Option<Instant> {
-        self.known().state.restarted_at()
+        lock(&self.known).state.restarted_at()
     }
 
     /// Applies an event, and acts on a new condition.
     fn change<T>(self: &Arc<Self>, event: impl FnOnce(&mut Known) -> T) -> T {
-        let (mut known, server) = (self.known(), &self.connector.target);
+        let (mut known, server) = (lock(&self.known), &self.connector.target);
         let before = known.state.condition().clone();
         let outcome = event(&mut known);
         let after = known.state.condition();
@@ -367,10 +368,6 @@ impl Server {
         drop(known);
         probes::recover(self);
         outcome
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

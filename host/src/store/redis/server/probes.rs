@@ -21,6 +21,7 @@ use crate::store::redis::connection::{OpenConnection, Opened, Path, overdue_afte
 use crate::store::redis::sentinel::Sentinels;
 use crate::store::redis::sentinel::reply::PrimaryInfo;
 use crate::util::backoff::{jittered, random};
+use crate::util::lock;
 
 /// How often a process checks where an address leads. Open connections stay with a server that has lost its name.
 pub(crate) const ADDRESS_CHECK: Duration = Duration::from_secs(8);
@@ -90,7 +91,7 @@ impl Recovery {
         while let Some(server) = self.0.upgrade().filter(|server| server.has_trouble.load(SeqCst)) {
             let began = Instant::now();
             let probed = probe(&server).await;
-            let is_paused = matches!(server.known().state.condition(), Condition::WritesPaused { .. });
+            let is_paused = matches!(lock(&server.known).state.condition(), Condition::WritesPaused { .. });
             match probed {
                 Ok(_) if !is_paused => return,
                 Ok(probe) if write(&probe, server.timeout).await.is_err() => {}

@@ -1,6 +1,6 @@
 //! Scans the keys of all servers, and scans some servers again if keys may have moved past the scan: see [`coverage`].
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
@@ -14,6 +14,7 @@ use super::proxy;
 use super::server::Server;
 use super::topology::slots::slot;
 use crate::store::swept::Tracked;
+use crate::util::lock;
 
 mod coverage;
 mod view;
@@ -155,7 +156,7 @@ impl<V: Visitor> Sweep<'_, V> {
         let Self { executor, pattern, visitor, .. } = self;
         let mut scan = Scan::new(executor, &target.server, &target.live, pattern);
         while let Some(mut keys) = scan.next().await? {
-            *self.step.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            *lock(&self.step) = Some(Instant::now());
             if *slots != SlotSet::ALL {
                 keys.retain(|key| slots.contains(slot(key)));
             }
@@ -170,7 +171,7 @@ impl<V: Visitor> Sweep<'_, V> {
     }
 
     fn last_step(&self) -> Option<Instant> {
-        *self.step.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.step)
     }
 }
 

@@ -158,7 +158,7 @@ impl Cluster {
             let refresh = move || cluster.upgrade().into_iter().for_each(|inner| Self(inner, Path::Renewals).request_refresh());
             Server::new(self.0.connector.to(endpoint.clone()), self.0.timeout, Authority::Cluster(Box::new(refresh)))
         };
-        self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner).entry(endpoint.clone()).or_insert_with(new).clone()
+        lock(&self.0.nodes).entry(endpoint.clone()).or_insert_with(new).clone()
     }
 
     /// Records that a slot has moved, and refreshes the map in the background, because slots seldom move alone.
@@ -246,7 +246,7 @@ impl Cluster {
     }
 
     fn apply(&self, (shards, ids): (Vec<Shard>, NodeIds), asked: Instant) {
-        let mut known_replicas = self.0.replicas.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known_replicas = lock(&self.0.replicas);
         if self.map().is_newer_than(asked) {
             return;
         }
@@ -262,7 +262,7 @@ impl Cluster {
         let (primaries, replicas) = (fresh.primaries(), fresh.replicas());
         // Nodes that are no longer needed are dropped, so that there is only one for each address and role.
         known_replicas.retain(|known| replicas.iter().any(|replica| Arc::ptr_eq(replica, known)));
-        let mut nodes = self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = lock(&self.0.nodes);
         nodes.retain(|_, known| primaries.iter().any(|primary| Arc::ptr_eq(primary, known)));
         drop(nodes);
         *self.0.map.write().unwrap_or_else(PoisonError::into_inner) = fresh;
