@@ -4,6 +4,7 @@
 //! trip, or serves a due value for as long as the error is. The process's own wall clock may be wrong, so it is only the first
 //! estimate, which the server's answers correct.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -84,8 +85,9 @@ impl ServerClock {
             return;
         }
         if Handle::try_current().is_ok() && !self.0.asking.swap(true, Ordering::AcqRel) {
-            let asking = ClockQuery(self.clone());
-            self.0.topology.path().spawn_for_all(self.0.topology.home(), async move { asking.0.ask().await });
+            // The query ends if its home moves or ends; then others may ask.
+            let clock = DropGuard::new(self.clone(), |clock| clock.0.asking.store(false, Ordering::Release));
+            self.0.topology.path().spawn_for_all(self.0.topology.home(), async move { clock.ask().await });
         }
     }
 
@@ -106,15 +108,6 @@ impl ServerClock {
 
     fn monotonic(&self) -> u64 {
         millis(self.0.origin.elapsed())
-    }
-}
-
-/// A query in progress. It ends if its home moves or ends; then others may ask.
-struct ClockQuery(ServerClock);
-
-impl Drop for ClockQuery {
-    fn drop(&mut self) {
-        self.0.0.asking.store(false, Ordering::Release);
     }
 }
 

@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -84,7 +85,10 @@ impl Subscriptions {
     pub(super) async fn watch(&self, channel: &str) -> Result<Watch, RequestError> {
         // Notifications count from before the confirmation, so that none is missed in between.
         let (topic, notifications) = self.topic(channel);
-        let watching = Watching { subscriptions: self.clone(), topic: topic.clone() };
+        let watching = DropGuard::new((self.clone(), topic.clone()), |(subscriptions, topic)| {
+            let _all = lock(&subscriptions.0.topics);
+            topic.watches.send_modify(|watches| *watches = watches.saturating_sub(1));
+        });
         let mut state = topic.state.subscribe();
         if matches!(*state.borrow_and_update(), State::Failed(_)) {
             // The last attempt failed; the next one may not.
@@ -251,19 +255,6 @@ impl Topic {
                 return;
             }
         }
-    }
-}
-
-/// One watch of a channel, until it is dropped.
-struct Watching {
-    subscriptions: Subscriptions,
-    topic: Arc<Topic>,
-}
-
-impl Drop for Watching {
-    fn drop(&mut self) {
-        let _all = lock(&self.subscriptions.0.topics);
-        self.topic.watches.send_modify(|watches| *watches = watches.saturating_sub(1));
     }
 }
 

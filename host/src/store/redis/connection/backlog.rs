@@ -8,6 +8,7 @@
 //! One task can have thousands of callers, as with `join_all`, and must not look like that. Once tokio's budget for a task is spent,
 //! the task polls all its callers in vain, again and again. So the waits for a turn and for a reply are outside of that budget.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{
     AtomicBool, AtomicU64, AtomicUsize,
     Ordering::{Relaxed, SeqCst},
@@ -80,13 +81,6 @@ pub(crate) trait Barrier: Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync +
 
 impl<T: Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static> Barrier for T {}
 
-/// A caller that waits for a turn.
-struct Waiter<'a>(&'a Shared);
-
-/// Resets turns that have stalled. It is one task, because a timer for each of thousands of waiters would itself keep the runtime from
-/// reading replies.
-struct Watchdog(Option<Arc<Shared>>);
-
 impl Backlog {
     pub(crate) fn new(home: Home) -> Self {
         let (waiters, moves, is_watched, round) = Default::default();
@@ -110,12 +104,13 @@ impl Backlog {
     /// Waits for a turn.
     pub(crate) async fn turn(&self, requests: usize, barrier: impl Barrier) -> Turn<'_> {
         self.1.enter();
-        let _waiter = Waiter::join(&self.0);
+        self.0.waiters.fetch_add(1, SeqCst);
+        let _waiter = DropGuard::new(&self.0.waiters, |waiters| _ = waiters.fetch_sub(1, SeqCst));
         loop {
             // In this order, so that a watchdog which ends in between wakes this caller.
             let turns = self.0.turns();
             if !self.0.is_watched.swap(true, SeqCst) {
-                self.1.spawn_on(Watchdog(Some(Arc::clone(&self.0))).run(barrier.clone()), &self.1.runtime());
+                self.1.spawn_on(watchdog(Arc::clone(&self.0), barrier.clone()), &self.1.runtime());
             }
             let permit = unconstrained(turns.acquire_many_owned(turns_of(requests))).await;
             self.0.moves.fetch_add(1, Relaxed);
@@ -185,22 +180,15 @@ impl Shared {
     }
 }
 
-impl<'a> Waiter<'a> {
-    fn join(backlog: &'a Shared) -> Self {
-        backlog.waiters.fetch_add(1, SeqCst);
-        Self(backlog)
-    }
-}
-
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        self.0.waiters.fetch_sub(1, SeqCst);
-    }
-}
-
-impl Watchdog {
-    async fn run(mut self, barrier: impl Barrier) {
-        let Some(backlog) = self.0.clone() else { return };
+/// Resets turns that have stalled. It is one task, because a timer for each of thousands of waiters would itself keep the runtime from
+/// reading replies.
+fn watchdog(backlog: Arc<Shared>, barrier: impl Barrier) -> impl Future<Output = ()> {
+    // The turns have stalled, or its home has moved or ended. A waiter that has to wait again starts another one.
+    let backlog = DropGuard::new(backlog, |backlog| {
+        backlog.is_watched.store(false, SeqCst);
+        backlog.start_anew();
+    });
+    async move {
         loop {
             let moves = backlog.begin_round();
             sleep(STALL).await;
@@ -208,7 +196,7 @@ impl Watchdog {
                 backlog.is_watched.store(false, SeqCst);
                 // A caller that has just come may rely on this task.
                 if backlog.waiters.load(SeqCst) == 0 || backlog.is_watched.swap(true, SeqCst) {
-                    self.0 = None;
+                    DropGuard::dismiss(backlog);
                     return;
                 }
             } else if backlog.has_stalled(moves) {
@@ -218,16 +206,6 @@ impl Watchdog {
                     return;
                 }
             }
-        }
-    }
-}
-
-impl Drop for Watchdog {
-    /// The turns have stalled, or its home has moved or ended. A waiter that has to wait again starts another one.
-    fn drop(&mut self) {
-        if let Some(backlog) = &self.0 {
-            backlog.is_watched.store(false, SeqCst);
-            backlog.start_anew();
         }
     }
 }

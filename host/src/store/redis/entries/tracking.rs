@@ -7,9 +7,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::future::pending;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{select_all, try_join_all};
@@ -64,9 +65,6 @@ struct TrackedEntries {
     listener: Arc<dyn InvalidationListener>,
 }
 
-/// Stops tracking when it is dropped.
-struct TrackingGuard(Weak<Inner>, u64);
-
 impl Tracker {
     /// Tracks nothing at first. A server has `timeout` for a reply.
     pub(crate) fn new(topology: Topology, timeout: Duration) -> Self {
@@ -79,7 +77,7 @@ impl Tracker {
         }))
     }
 
-    /// Tracks the entries whose keys begin with `prefix`.
+    /// Tracks the entries whose keys begin with `prefix`, until the result is dropped.
     pub(crate) fn track(&self, prefix: &str, listener: Arc<dyn InvalidationListener>) -> Box<dyn Send + Sync> {
         let runtime = self.0.topology.home().runtime();
         let (number, starts) = {
@@ -93,7 +91,12 @@ impl Tracker {
             migrating_task::start(&TrackingTask(self.0.clone()), runtime);
         }
         self.0.changed.notify_one();
-        Box::new(TrackingGuard(Arc::downgrade(&self.0), number))
+        Box::new(DropGuard::new(Arc::downgrade(&self.0), move |inner| {
+            if let Some(inner) = inner.upgrade() {
+                lock(&inner.tracked).listeners.remove(&number);
+                inner.changed.notify_one();
+            }
+        }))
     }
 }
 
@@ -134,15 +137,6 @@ impl Tracked {
     /// Whether exactly these are tracked.
     fn is_same(&self, listeners: &HashMap<u64, TrackedEntries>) -> bool {
         self.listeners.len() == listeners.len() && self.listeners.keys().all(|number| listeners.contains_key(number))
-    }
-}
-
-impl Drop for TrackingGuard {
-    fn drop(&mut self) {
-        if let Some(inner) = self.0.upgrade() {
-            lock(&inner.tracked).listeners.remove(&self.1);
-            inner.changed.notify_one();
-        }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A batch has the requests that are made until its task gets its turn. It does not wait for further ones, or for earlier replies.
 
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -91,7 +92,37 @@ impl Batching {
         // A runtime that has shut down drops the task at once, and that locks the mutex.
         drop(open);
         if is_new {
-            runtime.spawn(BatchTask { batching: Arc::clone(self), runtime: runtime.id(), has_taken: false }.run());
+            let id = runtime.id();
+            // If the runtime ends before the task has taken the batch, the callers send their requests alone.
+            let batching = DropGuard::new(Arc::clone(self), move |batching| drop(batching.take_open(id)));
+            runtime.spawn(async move {
+                // A new task may run before the other callers that are ready.
+                yield_now().await;
+                DropGuard::dismiss(batching).send_open(id).await;
+            });
+        }
+    }
+
+    /// A task that is late can find the batch of another runtime, whose callers must not depend on this one.
+    fn take_open(&self, runtime: runtime::Id) -> Option<OpenBatch> {
+        util::lock(&self.open).take_if(|batch| batch.runtime == runtime)
+    }
+
+    async fn send_open(&self, runtime: runtime::Id) {
+        let Some(OpenBatch { acquires, releases, .. }) = self.take_open(runtime) else { return };
+        // A request without a companion is dropped, and sent alone.
+        let batches = chunks(releases).chain(chunks(acquires)).filter(|requests| requests.len() > 1);
+        let executor = &self.executor;
+        let send = |requests: Vec<_>| async move { (executor.call(&Request::Batch(LockBatch(&requests))).await, requests) };
+        let mut replies: FuturesUnordered<_> = batches.map(send).collect();
+        while let Some((reply, requests)) = replies.next().await {
+            self.deliver(requests, reply);
+            if !replies.is_empty() {
+                // One turn for these callers, and one to send their next batch. The server then works on that while the callers
+                // of the other batches run. If all ran at once, client and server would wait for each other.
+                yield_now().await;
+                yield_now().await;
+            }
         }
     }
 
@@ -152,49 +183,6 @@ impl UnderWay<'_> {
 impl Drop for UnderWay<'_> {
     fn drop(&mut self) {
         self.batching.under_way.fetch_sub(1, Relaxed);
-    }
-}
-
-/// Sends the open batch. If its runtime ends before, the callers send their requests alone.
-struct BatchTask {
-    batching: Arc<Batching>,
-    runtime: runtime::Id,
-    has_taken: bool,
-}
-
-impl BatchTask {
-    /// A task that is late can find the batch of another runtime, whose callers must not depend on this one.
-    fn take(&self) -> Option<OpenBatch> {
-        util::lock(&self.batching.open).take_if(|batch| batch.runtime == self.runtime)
-    }
-
-    async fn run(mut self) {
-        // A new task may run before the other callers that are ready.
-        yield_now().await;
-        self.has_taken = true;
-        let Some(OpenBatch { acquires, releases, .. }) = self.take() else { return };
-        // A request without a companion is dropped, and sent alone.
-        let batches = chunks(releases).chain(chunks(acquires)).filter(|requests| requests.len() > 1);
-        let executor = &self.batching.executor;
-        let send = |requests: Vec<_>| async move { (executor.call(&Request::Batch(LockBatch(&requests))).await, requests) };
-        let mut replies: FuturesUnordered<_> = batches.map(send).collect();
-        while let Some((reply, requests)) = replies.next().await {
-            self.batching.deliver(requests, reply);
-            if !replies.is_empty() {
-                // One turn for these callers, and one to send their next batch. The server then works on that while the callers
-                // of the other batches run. If all ran at once, client and server would wait for each other.
-                yield_now().await;
-                yield_now().await;
-            }
-        }
-    }
-}
-
-impl Drop for BatchTask {
-    fn drop(&mut self) {
-        if !self.has_taken {
-            drop(self.take());
-        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! The operations on locks.
 
+use std::mem::DropGuard;
+
 use futures_util::future::{BoxFuture, FutureExt, join_all, try_join};
 use redis::Value;
 
@@ -35,18 +37,19 @@ impl LockStore for RedisStore {
             let argument = Argument::Queueing(self.waiter(), queueing, request);
             let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
             let operation = lease.map(|lease| Operation::Acquire { lease });
-            let unanswered = Unanswered(Some(&request.token));
-            let reply =
-                match unanswered.until(self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await) {
-                    Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
-                        return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
-                    }
-                    Err(error) => {
-                        self.undo_if_refused(std::slice::from_ref(lock), request, &error).boxed().await;
-                        return Err(error);
-                    }
-                    Ok(reply) => reply,
-                };
+            let on_its_way = unanswered(&request.token);
+            let reply = self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await;
+            DropGuard::dismiss(on_its_way);
+            let reply = match reply {
+                Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
+                    return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
+                }
+                Err(error) => {
+                    self.undo_if_refused(std::slice::from_ref(lock), request, &error).boxed().await;
+                    return Err(error);
+                }
+                Ok(reply) => reply,
+            };
             if let Some(fence) = inspect::digits(&reply) {
                 return Ok(Attempt::Acquired { fence });
             }
@@ -61,8 +64,9 @@ impl LockStore for RedisStore {
 
     fn attempt_all<'a>(&'a self, locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> Reply<'a, AttemptAll> {
         async move {
-            let unanswered = Unanswered(Some(&request.token));
-            let outcome = unanswered.until(attempt_all(self, locks, request, fair).await);
+            let on_its_way = unanswered(&request.token);
+            let outcome = attempt_all(self, locks, request, fair).await;
+            DropGuard::dismiss(on_its_way);
             if let Err(error) = &outcome {
                 self.undo_if_refused(locks, request, error).boxed().await;
             }
@@ -290,20 +294,9 @@ impl RedisStore {
     }
 }
 
-/// An attempt on its way. If its caller is dropped, nobody learns whether it has arrived.
-struct Unanswered<'a>(Option<&'a Token>);
-
-impl Unanswered<'_> {
-    fn until<T>(mut self, answer: T) -> T {
-        self.0 = None;
-        answer
-    }
-}
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        self.0.inspect(|token| token.mark_stray_request());
-    }
+/// The guard of an attempt on its way. If its caller is dropped, nobody learns whether it has arrived.
+fn unanswered(token: &Token) -> DropGuard<&Token, fn(&Token)> {
+    DropGuard::new(token, Token::mark_stray_request)
 }
 
 /// Converts an error of an attempt to take many locks. One address may lead to many shards. Then a proxy or node reports what the

@@ -4,6 +4,7 @@
 //! Each probe has a new connection, which may lead to another server. All run on the thread for renewals, which neither ends nor
 //! waits for the callers. None keeps a store alive.
 
+use std::mem::DropGuard;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -64,71 +65,62 @@ pub(super) fn examine(server: &Arc<Server>, live: &Arc<OpenConnection>, progress
 
 /// Probes a server that has trouble until that ends, unless a task does so already.
 pub(super) fn recover(server: &Arc<Server>) {
-    if server.has_trouble.load(SeqCst) && !server.is_probed.swap(true, SeqCst) {
-        Path::Renewals.spawn(Recovery(Arc::downgrade(server)).run());
+    if !server.has_trouble.load(SeqCst) || server.is_probed.swap(true, SeqCst) {
+        return;
     }
-}
-
-/// The only task that probes a server for the end of its trouble.
-struct Recovery(Weak<Server>);
-
-impl Recovery {
-    async fn run(self) {
-        let weak = self.0.clone();
-        tokio::select! {
-            () = self.until_up() => {}
-            () = self.ask_for_successor() => {}
+    let weak = Arc::downgrade(server);
+    let probing = DropGuard::new(weak.clone(), |weak| {
+        if let Some(server) = weak.upgrade() {
+            server.is_probed.store(false, SeqCst);
         }
-        drop(self);
+    });
+    Path::Renewals.spawn(async move {
+        tokio::select! {
+            () = until_up(&weak) => {}
+            () = ask_for_successor(&weak) => {}
+        }
+        drop(probing);
         // New trouble may have found this task still running.
         if let Some(server) = weak.upgrade() {
             recover(&server);
         }
-    }
+    });
+}
 
-    async fn until_up(&self) {
-        let mut pause = PAUSES.0;
-        while let Some(server) = self.0.upgrade().filter(|server| server.has_trouble.load(SeqCst)) {
-            let began = Instant::now();
-            let probed = probe(&server).await;
-            let is_paused = matches!(lock(&server.known).state.condition(), Condition::WritesPaused { .. });
-            match probed {
-                Ok(_) if !is_paused => return,
-                Ok(probe) if write(&probe, server.timeout).await.is_err() => {}
-                Ok(_) => return server.change(|known| known.state.writes_resumed()),
-                // Only a write can tell by now whether the pause lasts.
-                Err(_) if is_paused => return server.change(|known| known.state.writes_resumed()),
-                Err(fault) => {
-                    tracing::debug!(server = %server.connector.target, ?fault, "still down");
-                    if server.is_down() {
-                        server.change(|known| known.state.failed(&fault, Instant::now()));
-                    }
+async fn until_up(weak: &Weak<Server>) {
+    let mut pause = PAUSES.0;
+    while let Some(server) = weak.upgrade().filter(|server| server.has_trouble.load(SeqCst)) {
+        let began = Instant::now();
+        let probed = probe(&server).await;
+        let is_paused = matches!(lock(&server.known).state.condition(), Condition::WritesPaused { .. });
+        match probed {
+            Ok(_) if !is_paused => return,
+            Ok(probe) if write(&probe, server.timeout).await.is_err() => {}
+            Ok(_) => return server.change(|known| known.state.writes_resumed()),
+            // Only a write can tell by now whether the pause lasts.
+            Err(_) if is_paused => return server.change(|known| known.state.writes_resumed()),
+            Err(fault) => {
+                tracing::debug!(server = %server.connector.target, ?fault, "still down");
+                if server.is_down() {
+                    server.change(|known| known.state.failed(&fault, Instant::now()));
                 }
             }
-            drop(server);
-            // A failed attempt may have taken as long as the pause.
-            sleep(jittered(pause, random()).saturating_sub(began.elapsed())).await;
-            pause = PAUSES.1.min(pause * 2);
         }
-    }
-
-    /// Another node of a cluster may take over meanwhile. Returns when the server is dropped.
-    async fn ask_for_successor(&self) {
-        while let Some(server) = self.0.upgrade() {
-            if let Authority::Cluster(refresh) = &server.authority {
-                refresh();
-            }
-            drop(server);
-            sleep(AUTHORITY_CHECK).await;
-        }
+        drop(server);
+        // A failed attempt may have taken as long as the pause.
+        sleep(jittered(pause, random()).saturating_sub(began.elapsed())).await;
+        pause = PAUSES.1.min(pause * 2);
     }
 }
 
-impl Drop for Recovery {
-    fn drop(&mut self) {
-        if let Some(server) = self.0.upgrade() {
-            server.is_probed.store(false, SeqCst);
+/// Another node of a cluster may take over meanwhile. Returns when the server is dropped.
+async fn ask_for_successor(weak: &Weak<Server>) {
+    while let Some(server) = weak.upgrade() {
+        if let Authority::Cluster(refresh) = &server.authority {
+            refresh();
         }
+        drop(server);
+        sleep(AUTHORITY_CHECK).await;
     }
 }
 

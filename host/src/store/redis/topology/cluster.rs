@@ -1,6 +1,7 @@
 //! The nodes of a cluster: which they are, and the map of their slots.
 
 use std::collections::{HashMap, HashSet};
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
@@ -189,14 +190,20 @@ impl Cluster {
         if self.1.of(&self.0.refreshing).swap(true, Ordering::AcqRel) {
             return;
         }
-        let refreshing = MapRefresh { cluster: self.clone(), answered: false };
+        // The refresh, or the pause after it, ends if its home moves or ends; then others may refresh.
+        let mut refreshing = DropGuard::new((self.clone(), false), |(Self(inner, path), is_answered)| {
+            path.of(&inner.refreshing).store(false, Ordering::Release);
+            if !is_answered {
+                // Callers that wait for the result have to refresh again.
+                inner.changes.send_replace(());
+            }
+        });
         self.1.spawn_for_all(self.home(), async move {
-            let mut refreshing = refreshing;
-            let deadline = Instant::now() + refreshing.cluster.0.timeout;
-            if let Err(fault) = refreshing.cluster.refresh(deadline).await {
+            let (cluster, is_answered) = &mut *refreshing;
+            if let Err(fault) = cluster.refresh(Instant::now() + cluster.0.timeout).await {
                 tracing::debug!(?fault, "no node of the cluster returned the map of slots");
             }
-            refreshing.answered = true;
+            *is_answered = true;
             // During a failover every request asks for a refresh, and the nodes have other work to do.
             sleep(REST).await;
         });
@@ -332,22 +339,6 @@ async fn follow_seeds(cluster: Weak<Inner>) {
         }
         drop(cluster);
         sleep(ADDRESS_CHECK).await;
-    }
-}
-
-/// A refresh in the background, or the pause after it. It ends if its home moves or ends; then others may refresh.
-struct MapRefresh {
-    cluster: Cluster,
-    answered: bool,
-}
-
-impl Drop for MapRefresh {
-    fn drop(&mut self) {
-        self.cluster.1.of(&self.cluster.0.refreshing).store(false, Ordering::Release);
-        if !self.answered {
-            // Callers that wait for the result have to refresh again.
-            self.cluster.0.changes.send_replace(());
-        }
     }
 }
 

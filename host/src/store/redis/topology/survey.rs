@@ -4,6 +4,7 @@
 //! began. These requests share one `WAIT`, which blocks and therefore has its own connection. Where `WAIT` cannot be used, the replicas
 //! are asked for their offsets. Nothing is sent while no lock is used.
 
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -311,12 +312,33 @@ impl Surveyor {
         // A runtime that has shut down drops the task at once, and that locks the mutex.
         drop(state);
         if !has_task {
-            let task = RoundsTask { surveyor: self.clone(), is_done: false };
+            let task = self.clone().perform_rounds();
             if Handle::try_current().is_ok() {
-                path.spawn_for_all(self.topology.home(), task.run());
+                path.spawn_for_all(self.topology.home(), task);
             }
         }
         round
+    }
+
+    /// Performs rounds for as long as they are wanted. The task is dropped if its home moves or ends; then callers ask again.
+    fn perform_rounds(self) -> impl Future<Output = ()> {
+        let surveyor = DropGuard::new(self, |surveyor| {
+            let mut state = surveyor.survey().state();
+            let rounds = state.rounds_mut(surveyor.topology.path());
+            (rounds.has_task, rounds.is_opening) = (false, false);
+            drop(state);
+            surveyor.survey().changed.send_replace(());
+        });
+        async move {
+            loop {
+                // The other callers that are ready join this round.
+                yield_now().await;
+                if !surveyor.round().await {
+                    break;
+                }
+            }
+            DropGuard::dismiss(surveyor);
+        }
     }
 
     /// Performs the next round, and returns false if none is wanted.
@@ -583,37 +605,5 @@ fn shown_by(fault: &RequestError) -> Shown {
         RequestError::Unreachable(_) | RequestError::Lost(_) | RequestError::TimedOut(_) => Shown::Silent,
         _ if fault.may_pass() => Shown::Silent,
         _ => Shown::Hidden,
-    }
-}
-
-/// Performs the rounds of a path for as long as they are wanted. It is dropped if its home moves or ends; then callers ask again.
-struct RoundsTask {
-    surveyor: Surveyor,
-    is_done: bool,
-}
-
-impl RoundsTask {
-    async fn run(mut self) {
-        loop {
-            // The other callers that are ready join this round.
-            yield_now().await;
-            if !self.surveyor.round().await {
-                self.is_done = true;
-                return;
-            }
-        }
-    }
-}
-
-impl Drop for RoundsTask {
-    fn drop(&mut self) {
-        if !self.is_done {
-            let survey = self.surveyor.survey();
-            let mut state = survey.state();
-            let rounds = state.rounds_mut(self.surveyor.topology.path());
-            (rounds.has_task, rounds.is_opening) = (false, false);
-            drop(state);
-            survey.changed.send_replace(());
-        }
     }
 }
