@@ -147,7 +147,7 @@ impl Executor {
             let first = match live {
                 Some(live) => {
                     // The module `backlog` says why these waits are unconstrained.
-                    let reply = unconstrained(live.ask(&*owner, &request.command(), effect)).await;
+                    let reply = unconstrained(live.ask(&owner, &request.command(), effect)).await;
                     if reply.as_ref().is_ok_and(|reply| !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(reply)) {
                         return reply;
                     }
@@ -230,7 +230,8 @@ impl Executor {
     /// The connection that a request takes.
     fn path_of(&self, request: &Request<'_>, server: &Server) -> Path {
         // A write that its caller has abandoned may belong to the hold, so the next holder has to see it.
-        let follows_write = || request.releases() && server.open(Path::Shared).is_some_and(|live| live.has_abandoned_write());
+        let follows_write =
+            || request.releases() && server.open(Path::Shared).is_some_and(|live| live.socket.has_abandoned_write());
         if self.path == Path::Renewals && request.releases() {
             return if server.drives_abandoned_entry_write() { Path::Shared } else { Path::Renewals };
         }

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::request_error::{RequestError, integer, unexpected_reply};
-use super::connection::{ClosedFlag, OpenConnection, PushHandler};
+use super::connection::{OpenConnection, PushHandler, Socket};
 use super::executor::Executor;
 use super::locks::messages;
 use super::scripts::request::Request;
@@ -181,7 +181,7 @@ impl Subscriptions {
 
     fn push_handler(&self) -> PushHandler {
         let subscriptions = Arc::downgrade(&self.0);
-        Arc::new(move |push, closed| on_push(&subscriptions, push, closed))
+        Arc::new(move |push, socket| on_push(&subscriptions, push, socket))
     }
 }
 
@@ -341,7 +341,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
 }
 
 /// Handles a push message of a subscribed connection.
-fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
+fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, socket: &Socket) {
     let Some(subscriptions) = subscriptions.upgrade() else { return };
     let Some(Value::BulkString(channel)) = push.data.first() else { return };
     let Ok(channel) = std::str::from_utf8(channel) else { return };
@@ -360,7 +360,7 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
         }
         // This was not requested, so the channel's slot has moved. The driver may have taken the message for the reply to another
         // request, so the connection cannot be used any longer.
-        PushKind::Unsubscribe | PushKind::SUnsubscribe if matches!(*topic.state.borrow(), State::Subscribed) => closed.close(),
+        PushKind::Unsubscribe | PushKind::SUnsubscribe if matches!(*topic.state.borrow(), State::Subscribed) => socket.close(),
         _ => {}
     }
 }

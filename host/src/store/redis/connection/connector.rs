@@ -1,6 +1,7 @@
 //! Opens connections to a server, or to the server that the Sentinels name as the primary.
 
 use std::fmt;
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::AtomicU64;
@@ -15,6 +16,7 @@ use redis::{AsyncConnectionConfig, Pipeline, ProtocolVersion, PushInfo, PushKind
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::PushHandler;
 use super::deadline::in_time;
 use super::identity::{Identity, Members};
 use super::login::{Authenticator, Renewals};
@@ -22,7 +24,6 @@ use super::request_error::{RequestError, unexpected_reply};
 use super::socket::Socket;
 use super::stream::{self, Stream};
 use super::tls::TlsConnector;
-use super::{ClosedFlag, PushHandler};
 use crate::error::{Error, Invalid};
 use crate::store::StoreBuilder;
 use crate::store::address::{Endpoint, Login, RedisAddress, Tls, Topology, Verify};
@@ -54,7 +55,6 @@ pub(crate) struct Dialed {
     pub(super) socket: Arc<Socket>,
     pub(super) endpoint: Endpoint,
     pub(super) identity: Identity,
-    pub(super) closed: Arc<ClosedFlag>,
     pub(super) home: Home,
 }
 
@@ -429,16 +429,21 @@ impl Access {
         (login, lifetime): (Login, Option<Duration>),
         on_push: Option<PushHandler>,
     ) -> Result<Dialed, RequestError> {
-        let closed = Arc::new(ClosedFlag::default());
-        let pushes = Pushes { closed: Arc::clone(&closed), handler: on_push };
+        let (socket, stream) = Socket::new(stream);
+        // The receiver of push messages is dropped with the driver.
+        let pushed_by = DropGuard::new(socket.clone(), |socket| socket.close());
         // Callers enforce the time limits: one timer for an operation, not one for each of its steps.
         let mut config = AsyncConnectionConfig::new()
             .set_connection_timeout(None)
             .set_response_timeout(None)
             .set_write_backpressure_boundary(WRITE_BUFFER)
             .set_pipeline_buffer_size(QUEUED_REQUESTS)
-            .set_push_sender(move |push| {
-                pushes.handle(&push);
+            .set_push_sender(move |push: PushInfo| {
+                if push.kind == PushKind::Disconnection {
+                    pushed_by.close();
+                } else if let Some(handler) = &on_push {
+                    handler(&push, &pushed_by);
+                }
                 Ok::<_, std::convert::Infallible>(())
             });
         if let Some(lifetime) = lifetime {
@@ -455,17 +460,14 @@ impl Access {
         if let Some(password) = &login.password {
             settings = settings.set_password(password);
         }
-        let (socket, stream) = Socket::new(stream);
         match MultiplexedConnection::new_with_config(&settings, stream, config).await {
             Ok((connection, driver)) => {
-                self.start_driver(driver, socket.clone(), closed.clone(), lifetime.is_some());
-                closed.socket.get_or_init(|| socket.clone());
+                self.start_driver(driver, socket.clone(), lifetime.is_some());
                 Ok(Dialed {
                     connection,
                     socket,
                     endpoint: endpoint.clone(),
                     identity: Identity::default(),
-                    closed,
                     home: self.home.clone(),
                 })
             }
@@ -484,18 +486,12 @@ impl Access {
     }
 
     /// The driver and its socket move with the home, so that requests under way are answered, and all stay in their order.
-    fn start_driver(
-        &self,
-        driver: impl Future<Output = ()> + Send + 'static,
-        socket: Arc<Socket>,
-        closed: Arc<ClosedFlag>,
-        login_expires: bool,
-    ) {
-        let (driver, stall_timeout, ended) = (Arc::new(Mutex::new(driver.boxed())), self.stall_timeout, closed.clone());
+    fn start_driver(&self, driver: impl Future<Output = ()> + Send + 'static, socket: Arc<Socket>, login_expires: bool) {
+        let (driver, stall_timeout, ended) = (Arc::new(Mutex::new(driver.boxed())), self.stall_timeout, socket.clone());
         let drive = move || async move {
             // The crate `redis` renews a login on a task that stays behind.
             if socket.move_here() && login_expires {
-                closed.close();
+                socket.close();
             }
             // The driver ends when all handles of the connection are dropped and all replies have arrived. The replies of a server
             // that hangs never arrive.
@@ -506,28 +502,6 @@ impl Access {
             }
         };
         self.home.keep_or(drive, move || ended.close());
-    }
-}
-
-/// Receives the push messages of a connection. It is dropped with the driver.
-struct Pushes {
-    closed: Arc<ClosedFlag>,
-    handler: Option<PushHandler>,
-}
-
-impl Pushes {
-    fn handle(&self, push: &PushInfo) {
-        if push.kind == PushKind::Disconnection {
-            self.closed.close();
-        } else if let Some(handler) = &self.handler {
-            handler(push, &self.closed);
-        }
-    }
-}
-
-impl Drop for Pushes {
-    fn drop(&mut self) {
-        self.closed.close();
     }
 }
 

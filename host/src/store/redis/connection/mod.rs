@@ -28,9 +28,10 @@ mod stream;
 mod tls;
 
 use deadline::BackgroundTask;
-pub(super) use open::{ClosedFlag, Effect, Examiner, OpenConnection, PushHandler, overdue_after};
+pub(super) use open::{Effect, OpenConnection, PushHandler, overdue_after};
 pub(super) use path::Path;
 use request_error::RequestError;
+pub(super) use socket::Socket;
 
 /// After how long an attempt counts as stuck, because its runtime has stopped.
 const STUCK: Duration = Duration::from_secs(30);

@@ -5,12 +5,12 @@
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, PushInfo, RedisResult, Value};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::connector::Dialed;
@@ -22,6 +22,7 @@ use crate::clock::millis;
 use crate::store::address::Endpoint;
 use crate::store::home::Home;
 use crate::store::redis::locks::eviction::EvictionCheck;
+use crate::store::redis::server::{Server, probes};
 
 /// How long a connection may be idle, in ms, before it is checked: firewalls and load balancers forget idle connections after some
 /// minutes without notice.
@@ -32,17 +33,16 @@ const IDLE: u64 = 30_000;
 const GRAIN: u64 = 1_000;
 
 /// Handles push messages of a connection. It must not block.
-pub(crate) type PushHandler = Arc<dyn Fn(&PushInfo, &ClosedFlag) + Send + Sync>;
+pub(crate) type PushHandler = Arc<dyn Fn(&PushInfo, &Socket) + Send + Sync>;
 
 /// A connection that is open, or was a moment ago.
 pub(crate) struct OpenConnection {
     connection: MultiplexedConnection,
-    socket: Arc<Socket>,
+    pub(crate) socket: Arc<Socket>,
     endpoint: Endpoint,
     identity: Identity,
     number: u64,
     home: Home,
-    closed: Arc<ClosedFlag>,
     timeout: Duration,
     opened: Instant,
     /// When the last request was sent, in ms after opening.
@@ -64,15 +64,6 @@ struct Silence {
     progress: u64,
     /// Whether it carries out writes there too.
     takes_writes: bool,
-}
-
-/// Whether a connection can no longer be used.
-#[derive(Default)]
-pub(crate) struct ClosedFlag {
-    flag: AtomicBool,
-    notify: Notify,
-    /// The socket to retire before any request takes another connection.
-    pub(super) socket: OnceLock<Arc<Socket>>,
 }
 
 /// What a request does, as far as it matters when its reply is late.
@@ -101,16 +92,6 @@ impl Effect {
     }
 }
 
-/// The server of a connection, which finds out why that is silent.
-pub(crate) trait Examiner: Clone + Send + Sync + 'static {
-    /// Asks the server over another connection, in the background. No bytes have moved since `progress`, and the first request
-    /// runs out of time at `deadline`.
-    fn examine(&self, live: &Arc<OpenConnection>, progress: u64, deadline: Instant);
-
-    /// Records a request that has run out of time. `is_silent` if the server gave no sign of life either.
-    fn timed_out(&self, is_silent: bool);
-}
-
 /// The wait for one reply.
 struct Wait<'a> {
     live: &'a OpenConnection,
@@ -122,7 +103,7 @@ struct Wait<'a> {
 impl OpenConnection {
     /// A reply may take `timeout`.
     pub(crate) fn new(dialed: Dialed, number: u64, timeout: Duration) -> Arc<Self> {
-        let Dialed { connection, socket, endpoint, identity, closed, home } = dialed;
+        let Dialed { connection, socket, endpoint, identity, home } = dialed;
         let (opened, used, is_pinged) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false));
         let (examined, silence) = (AtomicU64::new(u64::MAX), watch::Sender::new(None));
         Arc::new(Self {
@@ -132,7 +113,6 @@ impl OpenConnection {
             identity,
             number,
             home,
-            closed,
             timeout,
             opened,
             used,
@@ -198,7 +178,7 @@ impl OpenConnection {
     /// that can be repeated fails early as [lost](RequestError::Lost).
     pub(crate) async fn ask(
         self: &Arc<Self>,
-        server: &impl Examiner,
+        server: &Arc<Server>,
         command: &Cmd,
         effect: Effect,
     ) -> Result<Value, RequestError> {
@@ -209,7 +189,7 @@ impl OpenConnection {
     /// The same for many commands at once.
     pub(crate) async fn ask_all(
         self: &Arc<Self>,
-        server: &impl Examiner,
+        server: &Arc<Server>,
         commands: &Pipeline,
         effect: Effect,
     ) -> Result<Vec<Value>, RequestError> {
@@ -244,7 +224,7 @@ impl OpenConnection {
 
     async fn exchange<T>(
         self: &Arc<Self>,
-        server: &impl Examiner,
+        server: &Arc<Server>,
         mut reply: Pin<&mut impl Future<Output = RedisResult<T>>>,
         effect: Effect,
     ) -> Result<T, RequestError> {
@@ -261,7 +241,7 @@ impl OpenConnection {
     /// Waits for a late reply.
     async fn late<T>(
         self: &Arc<Self>,
-        server: &impl Examiner,
+        server: &Arc<Server>,
         mut wait: Wait<'_>,
         mut reply: Pin<&mut impl Future<Output = RedisResult<T>>>,
         effect: Effect,
@@ -282,7 +262,7 @@ impl OpenConnection {
                 break server.timed_out(wait.quiet >= overdue && silence.is_none());
             }
             if wait.quiet >= overdue && self.examined.swap(progress, Ordering::AcqRel) != progress {
-                server.examine(self, progress, Instant::now() + wait.allowance.left());
+                probes::examine(server, self, progress, Instant::now() + wait.allowance.left());
             }
             let step = tokio::select! {
                 biased;
@@ -301,7 +281,7 @@ impl OpenConnection {
 
     /// Sends a `PING` behind an abandoned write, and waits for its reply. Callers with short time-outs of their own give up before
     /// any reply is late, and would never notice paused writes.
-    fn follow_abandoned_write(self: &Arc<Self>, server: &impl Examiner) {
+    fn follow_abandoned_write(self: &Arc<Self>, server: &Arc<Server>) {
         if self.socket.has_abandoned_write() && !self.is_pinged.swap(true, Ordering::AcqRel) {
             let (live, server) = (Arc::clone(self), server.clone());
             self.home.keep(move || async move {
@@ -352,23 +332,8 @@ impl OpenConnection {
 
     /// Sends a `PING` now and then: a connection that only listens would never notice that its other end is gone.
     pub(crate) fn keep_alive(self: &Arc<Self>) {
-        let (live, closed) = (Arc::downgrade(self), Arc::clone(&self.closed));
-        self.home.keep(move || keep_alive(live, closed));
-    }
-
-    /// Whether the server may still run a write that nobody waits for.
-    pub(crate) fn has_abandoned_write(&self) -> bool {
-        self.socket.has_abandoned_write()
-    }
-
-    /// The same for the writes of entries.
-    pub(crate) fn has_abandoned_entry_write(&self) -> bool {
-        self.socket.has_abandoned_entry_write()
-    }
-
-    /// A number that changes while bytes move.
-    pub(crate) fn progress(&self) -> u64 {
-        self.socket.progress()
+        let (live, socket) = (Arc::downgrade(self), Arc::clone(&self.socket));
+        self.home.keep(move || keep_alive(live, socket));
     }
 
     /// How long it has been open.
@@ -390,7 +355,7 @@ impl OpenConnection {
 
     /// Makes it take no more requests.
     pub(crate) fn close(&self) {
-        self.closed.close();
+        self.socket.close();
     }
 
     /// Gives it up if the server has closed it. A request that cannot be repeated would fail there for no reason.
@@ -407,12 +372,12 @@ impl OpenConnection {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.closed.is()
+        self.socket.closed.initialized()
     }
 
     /// Returns when the connection can no longer be used.
     pub(crate) async fn closed(&self) {
-        self.closed.wait().await;
+        self.socket.closed.wait().await;
     }
 }
 
@@ -451,41 +416,17 @@ pub(crate) fn overdue_after(timeout: Duration) -> Duration {
     (timeout / 4).clamp(LIMITS.0, LIMITS.1).min(timeout)
 }
 
-async fn keep_alive(live: Weak<OpenConnection>, closed: Arc<ClosedFlag>) {
+async fn keep_alive(live: Weak<OpenConnection>, socket: Arc<Socket>) {
     const PAUSE: Duration = Duration::from_secs(3);
     let ping = redis::cmd("PING");
     loop {
         tokio::select! {
-            () = closed.wait() => return,
+            () = socket.closed.wait() => return,
             () = tokio::time::sleep(PAUSE) => {}
         }
         let Some(live) = live.upgrade() else { return };
         if live.send(&ping, Instant::now() + live.timeout).await.is_err() {
             return;
-        }
-    }
-}
-
-impl ClosedFlag {
-    fn is(&self) -> bool {
-        self.flag.load(Ordering::Acquire)
-    }
-
-    /// Marks the connection as closed.
-    pub(crate) fn close(&self) {
-        if let Some(socket) = self.socket.get() {
-            socket.retire();
-        }
-        self.flag.store(true, Ordering::Release);
-        self.notify.notify_waiters();
-    }
-
-    async fn wait(&self) {
-        let mut notified = pin!(self.notify.notified());
-        // Enabled before the flag is read, so that no close is missed.
-        notified.as_mut().enable();
-        if !self.is() {
-            notified.await;
         }
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use redis::RedisResult;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 
 use super::Effect;
 use super::deadline::BackgroundTask;
@@ -27,7 +27,7 @@ const READ_SHARE: usize = 16 * 1024;
 
 /// A socket and its state.
 #[derive(Default)]
-pub(super) struct Socket {
+pub(crate) struct Socket {
     pub(super) driver: BackgroundTask,
     /// Shared, so that a reset takes effect at once, whenever the driver runs next.
     stream: Mutex<Option<Stream>>,
@@ -46,6 +46,8 @@ pub(super) struct Socket {
     unrepeatable: AtomicUsize,
     /// Whether new requests take another connection.
     retired: AtomicBool,
+    /// Set when the connection can no longer be used.
+    pub(super) closed: SetOnce<()>,
     /// Whether the driver has ended. It drops its stream before its queue of requests.
     driver_ended: AtomicBool,
     /// How many more bytes the driver reads before other tasks run.
@@ -133,8 +135,14 @@ impl Socket {
         self.unrepeatable.load(Ordering::Relaxed) > 0
     }
 
+    /// Marks the connection as closed. The socket is retired first, before any request takes another connection.
+    pub(crate) fn close(&self) {
+        self.retire();
+        let _ = self.closed.set(());
+    }
+
     /// Records that new requests take another connection.
-    pub(super) fn retire(&self) {
+    fn retire(&self) {
         self.retired.store(true, Ordering::SeqCst);
         if self.has_abandoned_write() {
             self.reset();
@@ -142,11 +150,12 @@ impl Socket {
     }
 
     /// Whether the server may still run a write that nobody waits for.
-    pub(super) fn has_abandoned_write(&self) -> bool {
+    pub(crate) fn has_abandoned_write(&self) -> bool {
         self.abandoned.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst)
     }
 
-    pub(super) fn has_abandoned_entry_write(&self) -> bool {
+    /// The same for the writes of entries.
+    pub(crate) fn has_abandoned_entry_write(&self) -> bool {
         self.abandoned_entry.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst)
     }
 
@@ -164,7 +173,7 @@ impl Socket {
     }
 
     /// A number that changes while bytes move.
-    pub(super) fn progress(&self) -> u64 {
+    pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
     }
 

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::store::InvalidationListener;
 use crate::store::redis::connection::deadline::in_time;
 use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
-use crate::store::redis::connection::{ClosedFlag, OpenConnection};
+use crate::store::redis::connection::{OpenConnection, Socket};
 use crate::store::redis::server::Server;
 use crate::store::redis::topology::Topology;
 use crate::store::redis::topology::role::Role;
@@ -248,7 +248,7 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
     let feeds = primaries.iter().map(|primary| {
         let (inner, command) = (Arc::downgrade(inner), &command);
         async move {
-            let on_push = move |push: &PushInfo, _: &ClosedFlag| {
+            let on_push = move |push: &PushInfo, _: &Socket| {
                 if let Some(inner) = inner.upgrade() {
                     inner.on_push(push);
                 }

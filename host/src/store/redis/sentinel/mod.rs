@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::connection::connector::Connector;
 use super::connection::request_error::RequestError;
 use super::connection::{OpenConnection, Path};
-use super::server::{ADDRESS_CHECK, Authority, Server};
+use super::server::probes::ADDRESS_CHECK;
+use super::server::{Authority, Server};
 use crate::util::lock;
 
 pub(super) mod discovery;

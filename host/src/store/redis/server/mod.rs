@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::connection::backlog::{Backlog, Lane, Turn};
 use super::connection::connector::{Connector, Purpose};
 use super::connection::request_error::RequestError;
-use super::connection::{Connection, Examiner, OpenConnection, Opened, Path, PushHandler};
+use super::connection::{Connection, OpenConnection, Opened, Path, PushHandler};
 use super::metrics;
 use super::sentinel::Sentinels;
 use super::topology::survey::Survey;
@@ -24,10 +24,9 @@ use crate::store::sending::in_queue;
 use crate::telemetry::fallback::Fallback;
 use crate::util::lock;
 
-mod probes;
+pub(super) mod probes;
 mod state;
 
-pub(super) use probes::ADDRESS_CHECK;
 pub(super) use state::WriteAdmission;
 use state::{Arrival, Condition, ServerState};
 
@@ -131,7 +130,7 @@ impl Server {
 
     /// Whether the shared connection has an abandoned write of an entry. If so, that connection goes on although its runtime idles.
     pub(crate) fn drives_abandoned_entry_write(&self) -> bool {
-        let has_write = self.open(Path::Shared).is_some_and(|live| live.has_abandoned_entry_write());
+        let has_write = self.open(Path::Shared).is_some_and(|live| live.socket.has_abandoned_entry_write());
         if has_write {
             self.connector.home().leave_idle_runtime();
         }
@@ -184,11 +183,13 @@ impl Server {
 
     /// The connection for locks. `None` if it is slow to open; the attempt continues then.
     async fn connect_beside(self: &Arc<Self>, shared: &OpenConnection, deadline: Instant) -> Option<Opened> {
-        let (server, progress, began) = (Arc::clone(self), shared.progress(), Instant::now());
+        let (server, progress, began) = (Arc::clone(self), shared.socket.progress(), Instant::now());
         let dial = move |number| server.dial_at_home(number).boxed();
         match self.locks.connect(deadline.min(began + self.timeout / 8), dial.clone()).await {
             // Only a server that answers is worth more time. With a silent one, the wait would add to the request's time-out.
-            None if shared.progress() != progress => self.locks.connect(deadline.min(began + self.timeout / 2), dial).await,
+            None if shared.socket.progress() != progress => {
+                self.locks.connect(deadline.min(began + self.timeout / 2), dial).await
+            }
             opened => opened,
         }
     }
@@ -268,11 +269,6 @@ impl Server {
         }
     }
 
-    /// Checks in the background whether its address leads to another server by now. If so, all connections move.
-    pub(crate) fn check_address(self: &Arc<Self>) {
-        Path::Renewals.spawn(probes::check_address(Arc::clone(self)));
-    }
-
     fn connections(&self) -> Vec<Arc<OpenConnection>> {
         lock(&self.known).connections.iter().filter_map(Weak::upgrade).filter(|live| !live.is_closed()).collect()
     }
@@ -330,6 +326,12 @@ impl Server {
         }
     }
 
+    /// Records a request that has run out of time. `is_silent` if the server gave no sign of life either.
+    pub(crate) fn timed_out(self: &Arc<Self>, is_silent: bool) {
+        let fault = RequestError::TimedOut(self.timeout);
+        if is_silent { self.failed(&fault) } else { metrics::failed(&self.connector.target, &fault) }
+    }
+
     /// Whether to wait for the end of a temporary state that the server has just reported.
     pub(crate) fn waits(&self) -> bool {
         lock(&self.known).state.waits(Instant::now(), self.timeout)
@@ -368,17 +370,6 @@ impl Server {
         drop(known);
         probes::recover(self);
         outcome
-    }
-}
-
-impl Examiner for Arc<Server> {
-    fn examine(&self, live: &Arc<OpenConnection>, progress: u64, deadline: Instant) {
-        probes::examine(self, live, progress, deadline);
-    }
-
-    fn timed_out(&self, is_silent: bool) {
-        let fault = RequestError::TimedOut(self.timeout);
-        if is_silent { self.failed(&fault) } else { metrics::failed(&self.connector.target, &fault) }
     }
 }
 

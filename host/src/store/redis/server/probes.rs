@@ -47,7 +47,7 @@ async fn write(probe: &OpenConnection, patience: Duration) -> Result<(), Request
 
 /// Finds out why no bytes have moved on a connection since `progress`: the network has dropped it, or the server holds back writes.
 /// If the server does not answer the probe either, the requests wait until their time ends, the first of them at `deadline`.
-pub(super) fn examine(server: &Arc<Server>, live: &Arc<OpenConnection>, progress: u64, deadline: Instant) {
+pub(crate) fn examine(server: &Arc<Server>, live: &Arc<OpenConnection>, progress: u64, deadline: Instant) {
     let (server, live) = (Arc::clone(server), Arc::downgrade(live));
     Path::Renewals.spawn(async move {
         let give_up = |takes_writes| live.upgrade().is_none_or(|live| live.give_up(progress, takes_writes));
@@ -146,7 +146,8 @@ async fn follow_address(server: Weak<Server>) {
     }
 }
 
-pub(super) async fn check_address(server: Arc<Server>) {
+/// Checks whether its address leads to another server by now. If so, all connections move.
+pub(crate) async fn check_address(server: Arc<Server>) {
     let Ok(probe) = probe(&server).await else { return };
     let reached = probe.identity();
     // A server that shows no identity is known only by its address.

@@ -21,7 +21,8 @@ use crate::store::redis::connection::Path;
 use crate::store::redis::connection::connector::{Connector, Purpose};
 use crate::store::redis::connection::identity::{Members, NodeIds};
 use crate::store::redis::connection::request_error::{ANNOUNCE, RequestError, lines};
-use crate::store::redis::server::{ADDRESS_CHECK, Authority, Server};
+use crate::store::redis::server::probes::ADDRESS_CHECK;
+use crate::store::redis::server::{Authority, Server};
 use crate::util::lock;
 
 /// The shortest time between two refreshes of the map.

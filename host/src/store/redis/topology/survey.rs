@@ -25,7 +25,7 @@ use crate::store::redis::connection::identity::ServerKind;
 use crate::store::redis::connection::request_error::{RequestError, lines};
 use crate::store::redis::connection::{OpenConnection, Path};
 use crate::store::redis::sentinel::reply::{Backing, PrimaryStatus, primary_status};
-use crate::store::redis::server::{Authority, Server};
+use crate::store::redis::server::{Authority, Server, probes};
 use crate::store::redis::{metrics, scripts};
 use crate::store::{Confirmation, Demand, Quorum};
 use crate::util::lock;
@@ -530,7 +530,7 @@ impl Surveyor {
         if state.roster.doubts_primary(now) && state.primary_doubted_at.is_none_or(|doubted| now >= doubted + PATIENCE) {
             state.primary_doubted_at = Some(now);
             match &self.topology {
-                Topology::One(_) => self.primary.check_address(),
+                Topology::One(_) => _ = Path::Renewals.spawn(probes::check_address(Arc::clone(&self.primary))),
                 Topology::Many(cluster) => cluster.request_refresh(),
             }
         }
