@@ -105,12 +105,11 @@ impl Executor {
     /// Fails if requests for this key would fail at once because the server is known to be down. Without a key, it checks a server
     /// that has all keys.
     pub(super) fn is_there(&self, key: Option<&str>) -> Result<(), RequestError> {
-        let key = match (&self.topology, key) {
-            // Another node may take over soon, or may have done so.
-            (Topology::Many(_), None) => return Ok(()),
-            (_, key) => key.unwrap_or_default(),
-        };
-        self.topology.owner(key).refusal(Instant::now(), 1).map_or(Ok(()), Err)
+        // Another node may take over soon, or may have done so.
+        if key.is_none() && self.topology.cluster().is_some() {
+            return Ok(());
+        }
+        self.topology.owner(key.unwrap_or_default()).refusal(Instant::now(), 1).map_or(Ok(()), Err)
     }
 
     /// The servers.
@@ -271,7 +270,7 @@ impl Executor {
             }
             let mut groups: Vec<(Arc<Server>, Vec<&mut Pending<'_>>)> = Vec::new();
             for pending in pending.iter_mut().filter(|pending| pending.answer.is_none() && pending.last.is_none()) {
-                let server = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).clone());
+                let server = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).into_owned());
                 if !self.admit(&server, pending, begun) {
                     continue;
                 }
@@ -476,21 +475,17 @@ impl Executor {
                 pending.has_moved.get_or_insert_with(Instant::now);
                 pending.repeated.get_or_insert(fault);
             }
-            RetryAction::Ask(to) if pending.redirections < REDIRECTIONS => {
+            RetryAction::Ask { to, importing } if pending.redirections < REDIRECTIONS => {
                 pending.redirections += 1;
                 pending.to = Some(to);
-            }
-            RetryAction::AskOnce(to) if pending.redirections < REDIRECTIONS => {
-                pending.redirections += 1;
-                pending.to = Some(to);
-                pending.asking = true;
+                pending.asking = importing;
             }
             RetryAction::Wait if fault.code() == "TRYAGAIN" && pending.request.has_steps() => pending.answer = Some(Err(fault)),
             // Requests for entries do not all wait for a state that lasts.
             RetryAction::Endure if !server.waits() && pending.request.is_refusable() => {
                 pending.answer = Some(Err(fault));
             }
-            RetryAction::Ask(_) | RetryAction::AskOnce(_) | RetryAction::Wait | RetryAction::Endure => {
+            RetryAction::Ask { .. } | RetryAction::Wait | RetryAction::Endure => {
                 pending.redirections = 0;
                 pending.last = Some(pending.first_cause(fault));
             }

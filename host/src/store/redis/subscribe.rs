@@ -146,7 +146,7 @@ impl Subscriptions {
         };
         let mut last = None;
         for _ in 0..REDIRECTIONS {
-            let server = Arc::clone(&self.0.topology.owner(channel));
+            let server = self.0.topology.owner(channel).into_owned();
             let attempt = async {
                 let live = server.connect_subscriptions(self.push_handler(), deadline).await?;
                 match live.send(redis::cmd(commands.0).arg(channel), deadline).await? {
@@ -164,7 +164,7 @@ impl Subscriptions {
                 // The connection was about to end, for example with its runtime. That says nothing about the server.
                 Err(fault @ RequestError::Lost(_)) if !matches!(last, Some(RequestError::Lost(_))) => last = Some(fault),
                 Err(fault) => match self.0.topology.advice(&fault, &server) {
-                    RetryAction::Ask(_) => last = Some(fault),
+                    RetryAction::Ask { importing: false, .. } => last = Some(fault),
                     _ => return Err(fault),
                 },
             }

@@ -129,7 +129,7 @@ impl<V: Visitor> Sweep<'_, V> {
         let views: Vec<_> = answers.iter().flatten().map(|(_, view)| view).collect();
         let receivers = views.iter().flat_map(|view| &view.receivers);
         let unknown = receivers.filter(|(id, _)| !views.iter().any(|view| view.me == **id));
-        let servers: Vec<_> = unknown.filter_map(|(_, endpoint)| topology.importing(endpoint)).collect();
+        let servers: Vec<_> = unknown.filter_map(|(_, endpoint)| Some(topology.cluster()?.importing(endpoint))).collect();
         answers.extend(join_all(servers.into_iter().map(|server| self.ask(server))).await);
         answers
     }

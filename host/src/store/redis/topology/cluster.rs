@@ -13,7 +13,8 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::replica_set::{ReplicaServers, ReplicaSet};
+use super::replica_set::ReplicaSet;
+use super::shard_members::NodeLine;
 use super::slots::{Shard, SlotMap, shards, slot};
 use crate::store::address::Endpoint;
 use crate::store::home::Home;
@@ -41,7 +42,7 @@ struct Inner {
     map: RwLock<SlotMap>,
     nodes: Mutex<HashMap<Endpoint, Arc<Server>>>,
     /// Separate from the nodes above: their connections allow reads from a replica.
-    replicas: Mutex<ReplicaServers>,
+    replicas: Mutex<HashMap<Endpoint, Arc<Server>>>,
     /// For each path, because the runtime of the shared one may be blocked.
     refreshing: [AtomicBool; 2],
     /// Whether no node answered the last refresh.
@@ -131,21 +132,17 @@ impl Cluster {
         node
     }
 
+    /// How many requests were redirected.
     pub(super) fn redirections(&self) -> u64 {
         self.0.redirections.load(Ordering::SeqCst)
     }
 
+    /// The node that a request for the slot of a key was last redirected to, if that was after this many [`Self::redirections`].
     pub(super) fn redirected_since(&self, key: &str, redirections: u64) -> Option<Arc<Server>> {
         if self.redirections() == redirections {
             return None;
         }
         lock(&self.0.redirected).get(&slot(key)).filter(|(number, _)| *number > redirections)?.1.upgrade()
-    }
-
-    /// All primaries, after a refresh of the map.
-    pub(crate) async fn primaries(&self, deadline: Instant) -> Result<Vec<Arc<Server>>, RequestError> {
-        self.refresh(deadline).await?;
-        Ok(self.map().primaries())
     }
 
     /// All primaries, as far as known.
@@ -259,20 +256,15 @@ impl Cluster {
             return;
         }
         self.0.members.replace(ids);
-        let new = |endpoint| Server::new(self.0.connector.to_replica(endpoint), self.0.timeout, Authority::None);
-        let fresh = SlotMap::from_shards(
-            shards,
-            asked,
-            &self.map(),
-            |primary| self.node(primary),
-            |replica| known_replicas.get(replica, new),
-        );
+        let replica = |endpoint: &Endpoint| {
+            let new = || Server::new(self.0.connector.to_replica(endpoint.clone()), self.0.timeout, Authority::None);
+            known_replicas.entry(endpoint.clone()).or_insert_with(new).clone()
+        };
+        let fresh = SlotMap::from_shards(shards, asked, &self.map(), |primary| self.node(primary), replica);
         let (primaries, replicas) = (fresh.primaries(), fresh.replicas());
         // Nodes that are no longer needed are dropped, so that there is only one for each address and role.
-        known_replicas.retain(|known| replicas.iter().any(|replica| Arc::ptr_eq(replica, known)));
-        let mut nodes = lock(&self.0.nodes);
-        nodes.retain(|_, known| primaries.iter().any(|primary| Arc::ptr_eq(primary, known)));
-        drop(nodes);
+        known_replicas.retain(|_, known| replicas.iter().any(|replica| Arc::ptr_eq(replica, known)));
+        lock(&self.0.nodes).retain(|_, known| primaries.iter().any(|primary| Arc::ptr_eq(primary, known)));
         *self.0.map.write().unwrap_or_else(PoisonError::into_inner) = fresh;
         drop(known_replicas);
         self.0.changes.send_replace(());
@@ -396,11 +388,7 @@ async fn announced_address(node: &Server, deadline: Instant) -> Result<(Endpoint
 
 /// The id of the node that sent this reply to `CLUSTER NODES`.
 fn myself(nodes: &str) -> Option<&str> {
-    nodes.lines().find_map(|line| {
-        let mut words = line.split_ascii_whitespace();
-        let (id, flags) = (words.next()?, words.nth(1)?);
-        flags.split(',').any(|flag| flag == "myself").then_some(id)
-    })
+    nodes.lines().filter_map(NodeLine::parse).find(|node| node.has_flag("myself")).map(|node| node.id)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Finds the server that is responsible for a key.
 
-use std::ops::Deref;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use super::connection::Path;
 use super::connection::request_error::{ANNOUNCE, RequestError, is_crowded};
 use super::server::Server;
-use crate::store::address::Endpoint;
 use crate::store::home::Home;
 
 pub(super) mod cluster;
@@ -44,10 +43,8 @@ pub(super) enum Topology {
 pub(super) enum RetryAction {
     /// Give up: the error is final.
     None,
-    /// Send it to that server, which has the key now.
-    Ask(Arc<Server>),
-    /// Send it to that server this once, after `ASKING`.
-    AskOnce(Arc<Server>),
+    /// Send it to that server, which has the key now. If it is still `importing` the slot: only this once, after `ASKING`.
+    Ask { to: Arc<Server>, importing: bool },
     /// Send it again over a new connection, which may lead to another server. If it does not, retry in a moment.
     Reconnect,
     /// Retry in a moment.
@@ -56,40 +53,22 @@ pub(super) enum RetryAction {
     Endure,
 }
 
-/// The server that has a key. Borrowed if there is only one server, because reference counting is slow when all
-/// threads count the same server.
-#[derive(Debug)]
-pub(super) enum Owner<'a> {
-    Always(&'a Arc<Server>),
-    Now(Arc<Server>),
-}
-
-impl Deref for Owner<'_> {
-    type Target = Arc<Server>;
-
-    fn deref(&self) -> &Arc<Server> {
-        match self {
-            Self::Always(server) => server,
-            Self::Now(server) => server,
-        }
-    }
-}
-
 impl Topology {
-    /// The server that has a key, as far as known.
-    pub(super) fn owner(&self, key: &str) -> Owner<'_> {
+    /// The server that has a key, as far as known. Borrowed if there is only one server, because reference counting is slow when
+    /// all threads count the same server.
+    pub(super) fn owner(&self, key: &str) -> Cow<'_, Arc<Server>> {
         match self {
-            Self::One(primary) => Owner::Always(&primary.server),
-            Self::Many(cluster) => Owner::Now(cluster.owner(key)),
+            Self::One(primary) => Cow::Borrowed(&primary.server),
+            Self::Many(cluster) => Cow::Owned(cluster.owner(key)),
         }
     }
 
-    /// All servers that have keys.
+    /// All servers that have keys. A cluster is asked for its map first.
     pub(super) async fn primaries(&self, deadline: Instant) -> Result<Vec<Arc<Server>>, RequestError> {
-        match self {
-            Self::One(primary) => Ok(vec![primary.server.clone()]),
-            Self::Many(cluster) => cluster.primaries(deadline).await,
+        if let Self::Many(cluster) = self {
+            cluster.refresh(deadline).await?;
         }
+        Ok(self.known_primaries())
     }
 
     /// The same as far as known, without asking the servers.
@@ -100,12 +79,9 @@ impl Topology {
         }
     }
 
-    /// A node that is importing keys from another. `None` if there is only one server.
-    pub(super) fn importing(&self, endpoint: &Endpoint) -> Option<Arc<Server>> {
-        match self {
-            Self::One(_) => None,
-            Self::Many(cluster) => Some(cluster.importing(endpoint)),
-        }
+    /// The cluster, if it is one.
+    pub(super) fn cluster(&self) -> Option<&Cluster> {
+        if let Self::Many(cluster) = self { Some(cluster) } else { None }
     }
 
     /// Where the tasks of its store run.
@@ -144,26 +120,7 @@ impl Topology {
 
     /// The receiver for [`Self::changed`].
     pub(super) fn changes(&self) -> Option<watch::Receiver<()>> {
-        match self {
-            Self::One(_) => None,
-            Self::Many(cluster) => Some(cluster.changes()),
-        }
-    }
-
-    /// How many requests a cluster has redirected.
-    pub(super) fn redirections(&self) -> u64 {
-        match self {
-            Self::One(_) => 0,
-            Self::Many(cluster) => cluster.redirections(),
-        }
-    }
-
-    /// The node that a request for the slot of a key was last redirected to, if that was after this many [`Self::redirections`].
-    pub(super) fn redirected_since(&self, key: &str, redirections: u64) -> Option<Arc<Server>> {
-        match self {
-            Self::One(_) => None,
-            Self::Many(cluster) => cluster.redirected_since(key, redirections),
-        }
+        self.cluster().map(Cluster::changes)
     }
 
     /// The command that publishes to a channel.
@@ -200,17 +157,14 @@ impl Topology {
                 _ => RetryAction::None,
             },
             Self::Many(cluster) => {
-                let redirected = || match fault {
-                    RequestError::Answer(error) => redirection(error.details()?, server.connector().endpoint()),
-                    _ => None,
+                let redirected = |importing| {
+                    let RequestError::Answer(error) = fault else { return None };
+                    let (slot, to) = redirection(error.details()?, server.connector().endpoint())?;
+                    let node = if importing { cluster.importing(&to) } else { cluster.moved(slot, &to) };
+                    Some(RetryAction::Ask { to: cluster.redirect(slot, node), importing })
                 };
                 match (fault.code(), fault) {
-                    ("MOVED", _) => redirected().map_or(RetryAction::Wait, |(slot, to)| {
-                        RetryAction::Ask(cluster.redirect(slot, cluster.moved(slot, &to)))
-                    }),
-                    ("ASK", _) => redirected().map_or(RetryAction::Wait, |(slot, to)| {
-                        RetryAction::AskOnce(cluster.redirect(slot, cluster.importing(&to)))
-                    }),
+                    (code @ ("MOVED" | "ASK"), _) => redirected(code == "ASK").unwrap_or(RetryAction::Wait),
                     ("TRYAGAIN", _) => RetryAction::Wait,
                     ("NOAUTH", _) => RetryAction::Reconnect,
                     ("CLUSTERDOWN" | "LOADING" | "MASTERDOWN" | "READONLY", _) => {

@@ -82,7 +82,8 @@ impl<'a> Poll<'a> {
         route: Route,
         demand: Demand,
     ) -> Self {
-        let redirected_to = surveyor.topology.redirected_since(lock.key(), route.redirections);
+        let redirected_to =
+            surveyor.topology.cluster().and_then(|cluster| cluster.redirected_since(lock.key(), route.redirections));
         let redirected_to = redirected_to.filter(|node| !demand.is_strict && !Arc::ptr_eq(node, &surveyor.primary));
         let way = if demand.is_strict {
             Way::Strict(Box::new(Readings::new(&surveyor, lock, token, ends)), surveyor.topology.changes())

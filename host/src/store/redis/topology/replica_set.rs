@@ -220,22 +220,6 @@ impl SeenReplicas {
     }
 }
 
-/// The replicas by address. A server that is still a replica after a refresh keeps its connections.
-#[derive(Debug, Default)]
-pub(super) struct ReplicaServers(HashMap<Endpoint, Arc<Server>>);
-
-impl ReplicaServers {
-    /// The replica at an address.
-    pub(super) fn get(&mut self, endpoint: &Endpoint, new: impl FnOnce(Endpoint) -> Arc<Server>) -> Arc<Server> {
-        self.0.entry(endpoint.clone()).or_insert_with(|| new(endpoint.clone())).clone()
-    }
-
-    /// Drops the others.
-    pub(super) fn retain(&mut self, kept: impl Fn(&Arc<Server>) -> bool) {
-        self.0.retain(|_, server| kept(server));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::Topology;
+use super::cluster::Cluster;
 use super::poll::Poll;
 use super::survey::Surveyor;
 use crate::clock::after;
@@ -58,7 +59,8 @@ impl Replicas for RedisReplicas {
         if path == Path::Locks {
             primary.keep_locks_apart();
         }
-        let route = Route { connection: primary.number(path), redirections: self.topology.redirections() };
+        let route =
+            Route { connection: primary.number(path), redirections: self.topology.cluster().map_or(0, Cluster::redirections) };
         self.accompany(&primary, route.connection, demand.is_strict);
         // The map of a cluster then travels at the same time as the request.
         if let (true, Topology::Many(cluster)) = (demand.is_strict, &self.topology)
@@ -74,7 +76,7 @@ impl Replicas for RedisReplicas {
     fn is_alone(&self, lock: &LockKeys, route: Route) -> bool {
         let (primary, path) = (self.topology.owner(lock.key()), self.topology.path());
         primary.number(path) == route.connection
-            && self.topology.redirected_since(lock.key(), route.redirections).is_none()
+            && self.topology.cluster().is_none_or(|cluster| cluster.redirected_since(lock.key(), route.redirections).is_none())
             && primary.survey().state().is_alone(&primary, path, route.connection, Instant::now())
     }
 

@@ -53,20 +53,20 @@ pub(super) fn may_return(id: &str, nodes: &str) -> bool {
 }
 
 /// A line of the reply to `CLUSTER NODES`.
-struct NodeLine<'a> {
-    id: &'a str,
+pub(super) struct NodeLine<'a> {
+    pub(super) id: &'a str,
     flags: &'a str,
     primary: &'a str,
     has_slots: bool,
 }
 
 impl<'a> NodeLine<'a> {
-    fn parse(line: &'a str) -> Option<Self> {
+    pub(super) fn parse(line: &'a str) -> Option<Self> {
         let mut words = line.split_ascii_whitespace();
         Some(Self { id: words.next()?, flags: words.nth(1)?, primary: words.next()?, has_slots: words.nth(4).is_some() })
     }
 
-    fn has_flag(&self, wanted: &str) -> bool {
+    pub(super) fn has_flag(&self, wanted: &str) -> bool {
         self.flags.split(',').any(|flag| flag == wanted)
     }
 }

@@ -4,6 +4,7 @@
 //! began. These requests share one `WAIT`, which blocks and therefore has its own connection. Where `WAIT` cannot be used, the replicas
 //! are asked for their offsets. Nothing is sent while no lock is used.
 
+use std::collections::HashMap;
 use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::replica_set::{DUE, ReplicaList, ReplicaServers, ReplicaSet};
+use super::replica_set::{DUE, ReplicaList, ReplicaSet};
 use super::replication::{Follower, Replication};
 use super::roster::{Count, MOST_AGE, PATIENCE, RECENTLY_LEFT, REST, Roster, Shown};
 use super::shortcut::Shortcut;
@@ -54,7 +55,8 @@ pub(super) struct State {
     pub(super) shortcut: Shortcut,
     /// When the statement that the roster has was asked for.
     stated_at: Option<Instant>,
-    replicas: ReplicaServers,
+    /// A server that is still a replica after a refresh keeps its connections.
+    replicas: HashMap<Endpoint, Arc<Server>>,
     /// For each path, because the runtime of the shared one may be blocked.
     rounds: [Rounds; 2],
     sentinels: SentinelView,
@@ -505,11 +507,12 @@ impl Surveyor {
             let (run_id, has_sentinels) = (live.identity().required_run_id(), self.primary.sentinels().is_some());
             list.record_statement(run_id, said, asked, has_sentinels, &mut |address| self.replica_at(address, replicas));
         }
-        replicas.retain(|replica| list.has(replica) || replica.connector().endpoint().is_some_and(|address| roster.has(address)));
+        replicas.retain(|address, replica| list.has(replica) || roster.has(address));
     }
 
-    fn replica_at(&self, address: &Endpoint, known: &mut ReplicaServers) -> Arc<Server> {
-        known.get(address, |address| Server::new(self.primary.connector().to(address), self.timeout, Authority::None))
+    fn replica_at(&self, address: &Endpoint, known: &mut HashMap<Endpoint, Arc<Server>>) -> Arc<Server> {
+        let new = || Server::new(self.primary.connector().to(address.clone()), self.timeout, Authority::None);
+        known.entry(address.clone()).or_insert_with(new).clone()
     }
 
     fn report_confirmation(&self, state: &mut State, now: Instant) {
