@@ -1,10 +1,11 @@
 //! Lists entries, one bounded batch at a time.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use redis::Value;
 
 use crate::envelope::has_no_value;
@@ -15,57 +16,32 @@ use crate::store::redis::connection::request_error::{RequestError, integer, unex
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::entry_script::{self, EntryScript, EntryTtl};
 use crate::store::redis::scripts::request::Request;
-use crate::store::redis::sweep::{Visitor, escaped, sweep};
-
-/// One listing of all servers.
-struct Listing<'a> {
-    store: &'a RedisStore,
-    which: Browse<'a>,
-    /// How many more entries to describe.
-    closely: AtomicU64,
-    over: AtomicBool,
-    callback: Mutex<ScanCallback<'a>>,
-}
+use crate::store::redis::sweep::{escaped, sweep};
+use crate::util::lock;
 
 /// Lists the matching entries of all servers in parallel.
 pub(crate) async fn browse(store: &RedisStore, which: Browse<'_>, callback: ScanCallback<'_>) -> Result<(), RequestError> {
-    let listing = Listing {
-        store,
-        which,
-        closely: AtomicU64::new(which.closely),
-        over: AtomicBool::new(false),
-        callback: Mutex::new(callback),
-    };
-    let pattern = format!("{}{}", escaped(which.prefix), which.hint.as_redis_pattern());
-    sweep(&store.executor, which.prefix, &pattern, &listing).await
-}
-
-impl Visitor for Listing<'_> {
-    async fn visit(&self, keys: Vec<String>) -> Result<(), RequestError> {
-        let ours = |key: &String| key.strip_prefix(self.which.prefix).is_some_and(self.which.chosen);
-        let keys: Vec<_> = keys.into_iter().filter(ours).collect();
+    // How many more entries to describe.
+    let closely = &AtomicU64::new(which.closely);
+    let callback = &Mutex::new(callback);
+    let visit = |mut keys: Vec<String>| async move {
+        keys.retain(|key| key.strip_prefix(which.prefix).is_some_and(which.chosen));
         if keys.is_empty() {
-            return Ok(());
+            return Ok(ControlFlow::Continue(()));
         }
-        let seen = if self.closely.load(Ordering::Relaxed) > 0 {
-            self.store.warn_of_touches().await;
-            let seen = describe(&self.store.executor, keys).await?;
-            let closely = |left: u64| Some(left.saturating_sub(seen.len() as u64));
-            let _ = self.closely.try_update(Ordering::Relaxed, Ordering::Relaxed, closely);
+        let seen = if closely.load(Ordering::Relaxed) > 0 {
+            store.warn_of_touches().await;
+            let seen = describe(&store.executor, keys).await?;
+            closely.update(Ordering::Relaxed, Ordering::Relaxed, |left| left.saturating_sub(seen.len() as u64));
             seen
         } else {
             keys.into_iter().map(|key| ScannedEntry { key, about: None }).collect()
         };
-        let answer = (*self.callback.lock().unwrap_or_else(PoisonError::into_inner))(seen);
-        if answer.await == ControlFlow::Break(()) {
-            self.over.store(true, Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
-    }
+        let answer = (*lock(callback))(seen);
+        Ok(answer.await)
+    };
+    let pattern = format!("{}{}", escaped(which.prefix), which.hint.as_redis_pattern());
+    sweep(&store.executor, which.prefix, &pattern, &|keys| visit(keys).boxed()).await
 }
 
 /// Describes those of these entries that still exist.

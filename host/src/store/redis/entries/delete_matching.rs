@@ -1,8 +1,9 @@
 //! Deletes entries by prefix and pattern.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use redis::Value;
+use futures_util::FutureExt as _;
 
 use crate::glob::Glob;
 use crate::names::is_tag;
@@ -10,7 +11,7 @@ use crate::store::redis::connection::request_error::{RequestError, integer};
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::entry_script::EntryScript;
 use crate::store::redis::scripts::request::Request;
-use crate::store::redis::sweep::{Visitor, escaped, sweep};
+use crate::store::redis::sweep::{Visited, escaped, sweep};
 
 /// How many entries a server deletes in one pipeline. It answers a whole pipeline before it turns to other clients.
 const DELETIONS: usize = 50;
@@ -27,48 +28,32 @@ pub(super) async fn delete_matching(
     chosen: Chosen<'_>,
 ) -> Result<u64, RequestError> {
     let pattern = format!("{}{}", escaped(prefix), hint.as_redis_pattern());
-    let deleting = Deleting { executor, prefix, chosen, deleted: AtomicU64::new(0) };
-    sweep(executor, prefix, &pattern, &deleting).await?;
-    Ok(deleting.deleted.into_inner())
+    // A deleted key is not found again, so each counts once.
+    let deleted = AtomicU64::new(0);
+    sweep(executor, prefix, &pattern, &|keys| delete_chosen(executor, prefix, chosen, keys, &deleted).boxed()).await?;
+    Ok(deleted.load(Ordering::Relaxed))
 }
 
-struct Deleting<'a> {
-    executor: &'a Executor,
-    prefix: &'a str,
-    chosen: Chosen<'a>,
-    /// The number of deleted entries. A deleted key is not found again, so each counts once.
-    deleted: AtomicU64,
-}
-
-impl Visitor for Deleting<'_> {
-    async fn visit(&self, keys: Vec<String>) -> Result<(), RequestError> {
-        let ours = keys.iter().filter(|key| key.strip_prefix(self.prefix).is_some_and(self.chosen));
-        let (tags, entries): (Vec<_>, Vec<_>) = ours.partition(|key| key.strip_prefix(self.prefix).is_some_and(is_tag));
-        for some in entries.chunks(DELETIONS) {
-            let replies = self.executor.call_all(some.iter().map(|key| self.delete(key))).await;
-            replies.into_iter().map(|reply| self.count(reply)).fold(Ok(()), Result::and)?;
+async fn delete_chosen(executor: &Executor, prefix: &str, chosen: Chosen<'_>, keys: Vec<String>, deleted: &AtomicU64) -> Visited {
+    let publish = executor.topology().publish();
+    let ours = keys.iter().filter(|key| key.strip_prefix(prefix).is_some_and(chosen));
+    let (tags, entries): (Vec<_>, Vec<_>) = ours.partition(|key| key.strip_prefix(prefix).is_some_and(is_tag));
+    for some in entries.chunks(DELETIONS) {
+        for reply in executor.call_all(some.iter().map(|key| Request::Entry(EntryScript::Delete(key, publish)))).await {
+            deleted.fetch_add(integer(&reply?)?.unsigned_abs(), Ordering::Relaxed);
         }
-        for some in tags.chunks(DELETIONS) {
-            let invalidate = some.iter().map(|key| Request::Entry(EntryScript::Invalidate(key)));
-            for (key, reply) in some.iter().zip(self.executor.call_all(invalidate).await) {
-                match reply {
-                    // Another program's key, which is not a string. It is deleted too.
-                    Err(fault) if fault.code() == "WRONGTYPE" => self.executor.call(&self.delete(key)).await?,
-                    reply => reply?,
-                };
-            }
+    }
+    for some in tags.chunks(DELETIONS) {
+        let invalidate = some.iter().map(|key| Request::Entry(EntryScript::Invalidate(key)));
+        for (key, reply) in some.iter().zip(executor.call_all(invalidate).await) {
+            match reply {
+                // Another program's key, which is not a string. It is deleted too.
+                Err(fault) if fault.code() == "WRONGTYPE" => {
+                    executor.call(&Request::Entry(EntryScript::Delete(key, publish))).await?
+                }
+                reply => reply?,
+            };
         }
-        Ok(())
     }
-}
-
-impl Deleting<'_> {
-    fn delete<'a>(&self, key: &'a str) -> Request<'a> {
-        Request::Entry(EntryScript::Delete(key, self.executor.topology().publish()))
-    }
-
-    fn count(&self, reply: Result<Value, RequestError>) -> Result<(), RequestError> {
-        self.deleted.fetch_add(integer(&reply?)?.unsigned_abs(), Ordering::Relaxed);
-        Ok(())
-    }
+    Ok(ControlFlow::Continue(()))
 }

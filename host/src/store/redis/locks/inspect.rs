@@ -1,55 +1,49 @@
 //! Finds held locks by the keys of their fences and holders.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::ops::ControlFlow;
+use std::sync::Mutex;
 
+use futures_util::FutureExt as _;
 use redis::Value;
 
 use crate::names::{COMPANION, Holder, LockKeys, Prefix};
 use crate::store::redis::connection::request_error::{BAD_FENCE, RequestError, integer, time_left, unexpected_reply};
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::request::Request;
-use crate::store::redis::sweep::{Visitor, escaped, sweep};
+use crate::store::redis::sweep::{Visited, escaped, sweep};
 use crate::store::{Fingerprint, HolderAccess, HolderInfo, LockInfo};
+use crate::util;
 
 /// Inspects the locks with a prefix on all servers in parallel.
 pub(super) async fn inspect_all(executor: &Executor, prefix: &Prefix) -> Result<Vec<LockInfo>, RequestError> {
     // The first `*` matches an optional brace, the one before the last an optional `at:`. The end matches the last letters of
     // `fence`, `rw` and `permits`; no other companion key ends like that.
     let pattern = format!("*{}*{COMPANION}*[crt][ews]", escaped(prefix.as_str()));
-    let finder = LockFinder { executor, prefix, found: Mutex::default() };
-    sweep(executor, prefix.as_str(), &pattern, &finder).await?;
-    let found = finder.found.into_inner().unwrap_or_else(PoisonError::into_inner);
-    Ok(found.into_values().collect())
+    // By key, because a lock may be found more than once.
+    let found = Mutex::default();
+    sweep(executor, prefix.as_str(), &pattern, &|keys| inspect(executor, prefix, keys, &found).boxed()).await?;
+    Ok(util::lock(&found).drain().map(|(_, seen)| seen).collect())
 }
 
-struct LockFinder<'a> {
-    executor: &'a Executor,
-    prefix: &'a Prefix,
-    /// By key, because a lock may be found more than once.
-    found: Mutex<HashMap<String, LockInfo>>,
-}
-
-impl Visitor for LockFinder<'_> {
-    async fn visit(&self, keys: Vec<String>) -> Result<(), RequestError> {
-        let locks: Vec<_> = keys.iter().filter_map(|key| LockKeys::from_discovery_key(self.prefix, key)).collect();
-        let replies = self.executor.call_all(locks.iter().map(Request::Inspect)).await;
-        for (lock, reply) in locks.iter().zip(replies) {
-            let seen = match reply {
-                Ok(reply) => lock_info(lock, &reply)?,
-                // A key that holds something else does not hide the other locks.
-                Err(fault) if matches!(fault.code(), "WRONGTYPE" | BAD_FENCE) => {
-                    tracing::debug!(lock = lock.name(), ?fault, "not a lock");
-                    None
-                }
-                Err(fault) => return Err(fault),
-            };
-            if let Some(seen) = seen {
-                self.found.lock().unwrap_or_else(PoisonError::into_inner).insert(lock.key().to_owned(), seen);
+async fn inspect(executor: &Executor, prefix: &Prefix, keys: Vec<String>, found: &Mutex<HashMap<String, LockInfo>>) -> Visited {
+    let locks: Vec<_> = keys.iter().filter_map(|key| LockKeys::from_discovery_key(prefix, key)).collect();
+    let replies = executor.call_all(locks.iter().map(Request::Inspect)).await;
+    for (lock, reply) in locks.iter().zip(replies) {
+        let seen = match reply {
+            Ok(reply) => lock_info(lock, &reply)?,
+            // A key that holds something else does not hide the other locks.
+            Err(fault) if matches!(fault.code(), "WRONGTYPE" | BAD_FENCE) => {
+                tracing::debug!(lock = lock.name(), ?fault, "not a lock");
+                None
             }
+            Err(fault) => return Err(fault),
+        };
+        if let Some(seen) = seen {
+            util::lock(found).insert(lock.key().to_owned(), seen);
         }
-        Ok(())
     }
+    Ok(ControlFlow::Continue(()))
 }
 
 /// Parses the reply of `inspect.lua` or `shared_inspect.lua`.

@@ -1,9 +1,11 @@
 //! Scans the keys of all servers, and scans some servers again if keys may have moved past the scan: see [`coverage`].
 
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use redis::Value;
 use tokio::time::{Instant, sleep};
 
@@ -22,24 +24,25 @@ mod view;
 use coverage::{Coverage, PlannedScan, SlotSet};
 use view::View;
 
-/// Handles the keys that a sweep finds.
-pub(super) trait Visitor: Sync {
-    /// Handles some keys. A key may come more than once.
-    fn visit(&self, keys: Vec<String>) -> impl Future<Output = Result<(), RequestError>> + Send;
+/// Handles some of the keys that a sweep finds, and tells whether it needs more. A key may come more than once.
+type Visitor<'a> = &'a (dyn Fn(Vec<String>) -> BoxFuture<'a, Visited> + Sync);
 
-    /// Whether the visitor needs no more keys.
-    fn is_over(&self) -> bool {
-        false
-    }
-}
+/// The result of a visitor.
+pub(super) type Visited = Result<ControlFlow<()>, RequestError>;
 
 /// Visits all keys that match the pattern and exist from the beginning to the end of the sweep, even if they move between servers.
 /// The keys belong to `prefix`. Temporary errors are retried for as long as one request may take.
-pub(super) async fn sweep(executor: &Executor, prefix: &str, pattern: &str, visitor: &impl Visitor) -> Result<(), RequestError> {
+pub(super) async fn sweep<'a>(
+    executor: &'a Executor,
+    prefix: &str,
+    pattern: &'a str,
+    visit: Visitor<'a>,
+) -> Result<(), RequestError> {
     proxy::check_scan(executor, prefix).await?;
     let tracked = Tracked::current();
     let repeated = tracked.as_ref().filter(|tracked| tracked.is_repetition);
-    let sweep = Sweep { executor, pattern, visitor, is_repetition: repeated.is_some(), step: Mutex::new(None) };
+    let (is_repetition, is_over) = (repeated.is_some(), AtomicBool::new(false));
+    let sweep = Sweep { executor, pattern, visit, is_repetition, is_over, step: Mutex::new(None) };
     let (patience, mut coverage) = match repeated {
         Some(repeated) => (Duration::ZERO, Coverage::after(&repeated.swept)),
         None => (executor.timeout(), Coverage::new()),
@@ -50,7 +53,7 @@ pub(super) async fn sweep(executor: &Executor, prefix: &str, pattern: &str, visi
         if let Some(tracked) = &tracked {
             coverage.record_in(&tracked.swept);
         }
-        if visitor.is_over() || coverage.is_whole() {
+        if sweep.is_over.load(Ordering::Relaxed) || coverage.is_whole() {
             return Ok(());
         }
         let step = sweep.last_step().unwrap_or(begun);
@@ -70,10 +73,12 @@ fn never_settled(left: &SlotSet) -> RequestError {
     ))
 }
 
-struct Sweep<'a, V> {
+struct Sweep<'a> {
     executor: &'a Executor,
     pattern: &'a str,
-    visitor: &'a V,
+    visit: Visitor<'a>,
+    /// Whether the visitor needs no more keys.
+    is_over: AtomicBool,
     /// See [`Tracked::is_repetition`].
     is_repetition: bool,
     /// When a server last returned keys.
@@ -86,7 +91,7 @@ struct ScanTarget {
     live: Arc<OpenConnection>,
 }
 
-impl<V: Visitor> Sweep<'_, V> {
+impl Sweep<'_> {
     /// Scans, in parallel, all servers that may have keys that were not found yet. Also returns the last temporary error.
     async fn round(&self, coverage: &mut Coverage) -> Result<(Round, Option<RequestError>), RequestError> {
         let (mut targets, mut views, mut fault) = (Vec::new(), Vec::new(), None);
@@ -152,22 +157,32 @@ impl<V: Visitor> Sweep<'_, V> {
         }
     }
 
-    async fn pages(&self, target: &ScanTarget, slots: &SlotSet) -> Result<View, RequestError> {
-        let Self { executor, pattern, visitor, .. } = self;
-        let mut scan = Scan::new(executor, &target.server, &target.live, pattern);
-        while let Some(mut keys) = scan.next().await? {
+    /// A key that exists during the whole scan is on at least one page.
+    async fn pages(&self, ScanTarget { server, live }: &ScanTarget, slots: &SlotSet) -> Result<View, RequestError> {
+        let (topology, mut next) = (self.executor.topology(), Some(b"0".to_vec()));
+        loop {
+            // Another connection may lead to another server, where the cursor has another meaning. Some keys may have been on
+            // none of the pages then, so this is also checked after the last one.
+            if !server.open(topology.path()).is_some_and(|open| Arc::ptr_eq(&open, live)) {
+                return Err(RequestError::Lost("the connection was lost during a scan of all keys".into()));
+            }
+            let Some(cursor) = next else { break };
+            let mut scan = redis::cmd("SCAN");
+            scan.arg(cursor).arg("MATCH").arg(self.pattern).arg("COUNT").arg(BATCH);
+            let (cursor, mut keys) = page(live.send(&scan, self.executor.deadline()).await?)?;
+            next = (cursor != b"0").then_some(cursor);
             *lock(&self.step) = Some(Instant::now());
             if *slots != SlotSet::ALL {
                 keys.retain(|key| slots.contains(slot(key)));
             }
-            if !keys.is_empty() {
-                visitor.visit(keys).await?;
+            if !keys.is_empty() && (self.visit)(keys).await?.is_break() {
+                self.is_over.store(true, Ordering::Relaxed);
             }
-            if visitor.is_over() {
+            if self.is_over.load(Ordering::Relaxed) {
                 break;
             }
         }
-        View::of(executor.topology(), &target.server, &target.live, executor.deadline()).await
+        View::of(topology, server, live, self.executor.deadline()).await
     }
 
     fn last_step(&self) -> Option<Instant> {
@@ -222,38 +237,6 @@ impl RetryBudget {
 
 /// How many keys a server scans in one step, while all its other clients wait.
 const BATCH: u32 = 500;
-
-/// The keys of one server that match a pattern, page by page. A key that exists during the whole scan is on at least one page.
-struct Scan<'a> {
-    executor: &'a Executor,
-    server: &'a Server,
-    /// The connection for all pages. Another connection may lead to another server, where the cursor has another meaning.
-    live: &'a Arc<OpenConnection>,
-    pattern: &'a str,
-    /// The cursor of the next page; `None` after the last.
-    cursor: Option<Vec<u8>>,
-}
-
-impl<'a> Scan<'a> {
-    /// Begins a scan over an open connection to this server.
-    fn new(executor: &'a Executor, server: &'a Server, live: &'a Arc<OpenConnection>, pattern: &'a str) -> Self {
-        Self { executor, server, live, pattern, cursor: Some(b"0".to_vec()) }
-    }
-
-    /// The next page, which may be empty; `None` after the last. Fails with [`RequestError::Lost`] if requests use another
-    /// connection by now: then some keys may have been on none of the pages.
-    async fn next(&mut self) -> Result<Option<Vec<String>>, RequestError> {
-        if !self.server.open(self.executor.topology().path()).is_some_and(|open| Arc::ptr_eq(&open, self.live)) {
-            return Err(RequestError::Lost("the connection was lost during a scan of all keys".into()));
-        }
-        let Some(cursor) = &self.cursor else { return Ok(None) };
-        let mut scan = redis::cmd("SCAN");
-        scan.arg(cursor.as_slice()).arg("MATCH").arg(self.pattern).arg("COUNT").arg(BATCH);
-        let (next, keys) = page(self.live.send(&scan, self.executor.deadline()).await?)?;
-        self.cursor = (next != b"0").then_some(next);
-        Ok(Some(keys))
-    }
-}
 
 /// One page of a scan: the next cursor, and the keys.
 fn page(reply: Value) -> Result<(Vec<u8>, Vec<String>), RequestError> {
