@@ -15,9 +15,7 @@ use super::memory_policy::eviction_policy;
 
 /// The command that turns the mode on or off.
 pub(super) fn switch(on: bool) -> Cmd {
-    let mut command = redis::cmd("CLIENT");
-    command.arg("NO-TOUCH").arg(if on { "ON" } else { "OFF" });
-    command
+    redis::cmd("CLIENT").arg("NO-TOUCH").arg(if on { "ON" } else { "OFF" }).take()
 }
 
 /// Takes the replies to the two switches away from those of their pipeline.

@@ -38,7 +38,7 @@ impl LockStore for RedisStore {
             let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
             let operation = lease.map(|lease| Operation::Acquire { lease });
             let on_its_way = unanswered(&request.token);
-            let reply = self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await;
+            let reply = self.run_or_batch(LockScript::ACQUIRE, lock, &request.token, argument, operation).await;
             DropGuard::dismiss(on_its_way);
             let reply = match reply {
                 Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
@@ -96,7 +96,7 @@ impl LockStore for RedisStore {
             let is_plain = release.withdraws.is_none() && release.next.is_none() && !release.token.has_stray_request();
             let operation = is_plain.then_some(Operation::Release);
             let argument = Argument::Next(self.waiter(), release);
-            let reply = match self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await {
+            let reply = match self.run_or_batch(LockScript::RELEASE, lock, release.token, argument, operation).await {
                 Err(error) if is_half_moved(&error) => return MovingSlot::begin(self).release(lock, release).boxed().await,
                 reply => reply?,
             };
@@ -119,13 +119,13 @@ impl LockStore for RedisStore {
     }
 
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
-        self.change_lease([LockScript::Extend, LockScript::ExtendKey], lock, token, LeaseChange::Extend(by)).boxed()
+        self.change_lease([LockScript::EXTEND, LockScript::EXTEND_KEY], lock, token, LeaseChange::Extend(by)).boxed()
     }
 
     fn confirm<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, lease: Option<Millis>) -> Reply<'a, Option<u64>> {
         async move {
             let argument = Argument::Lease(LeaseChange::Confirm(lease));
-            match self.ask(Request::Run(LockScript::Renew.script(lock), lock, token, argument)).await {
+            match self.ask(Request::Run(LockScript::RENEW.script(lock), lock, token, argument)).await {
                 Err(error) if is_half_moved(&error) => Ok(None),
                 reply => Ok(inspect::digits(&reply?)),
             }
@@ -137,7 +137,7 @@ impl LockStore for RedisStore {
         async move {
             let request = |renewal: &'a Renewal| {
                 Request::Run(
-                    LockScript::Renew.script(&renewal.lock),
+                    LockScript::RENEW.script(&renewal.lock),
                     &renewal.lock,
                     &renewal.token,
                     Argument::Lease(LeaseChange::Renew(renewal.lease)),
@@ -153,7 +153,7 @@ impl LockStore for RedisStore {
             let repetitions: Vec<_> = refused
                 .map(|(Renewal { lock, token, lease, .. }, outcome)| {
                     MovingSlot::begin(self)
-                        .change_lease(LockScript::RenewKey, lock, token, LeaseChange::Renew(*lease))
+                        .change_lease(LockScript::RENEW_KEY, lock, token, LeaseChange::Renew(*lease))
                         .map(|now| *outcome = now)
                 })
                 .collect();
@@ -164,7 +164,7 @@ impl LockStore for RedisStore {
                     && outcome.as_ref().is_ok_and(|status| status.exceeds(lease))
                 {
                     let reset =
-                        self.change_lease([LockScript::Renew, LockScript::RenewKey], lock, token, LeaseChange::Reset(lease));
+                        self.change_lease([LockScript::RENEW, LockScript::RENEW_KEY], lock, token, LeaseChange::Reset(lease));
                     resets.push(reset.map(|now| *outcome = now));
                 }
             }
@@ -175,7 +175,7 @@ impl LockStore for RedisStore {
     }
 
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus> {
-        self.number(Request::Run(LockScript::Holding.script(lock), lock, token, Argument::None))
+        self.number(Request::Run(LockScript::HOLDING.script(lock), lock, token, Argument::None))
             .map(|left| left.map(lease_status))
             .boxed()
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes};
 use redis::{Cmd, Value};
 
-use super::{Script, number_or_none, time_or_none};
+use super::{OrEmpty, Script, time_or_empty};
 use crate::clock::{Millis, millis};
 use crate::envelope::{CLAIMABLE_HEADER, Claim, EntryHeader, Envelope, Generation, StageId, Tag, tag_section, tags};
 use crate::store::redis::connection::request_error::{RequestError, integer, time_left, unexpected_reply};
@@ -113,119 +113,98 @@ impl<'a> EntryScript<'a> {
         };
         let mut command = Cmd::with_capacity(12, 192 + self.key().len() + payload);
         command.arg("EVALSHA").arg(self.script().digest()).arg(self.script().keys + tags).arg(self.key());
+        self.add_arguments(&mut command).take()
+    }
+
+    /// Adds what follows the first key.
+    fn add_arguments(self, command: &mut Cmd) -> &mut Cmd {
         match self {
             Self::Claim(_, ClaimRequest { claim, lease, cold, early, seen, largest, .. }) => {
-                command.arg(&claim.to_bytes()).arg(lease.millis());
-                command.arg(&placeholder(cold.then_some(*claim))[..]);
                 let identity = seen.as_ref().and_then(|seen| EntryHeader::identity(seen));
-                command.arg(*early).arg(identity.as_ref().map_or(&[][..], |identity| &identity[..]));
-                number_or_none(&mut command, largest.map(|size| size as u64));
+                command.arg(&claim.to_bytes()).arg(lease.millis()).arg(&placeholder(cold.then_some(*claim))[..]);
+                command.arg(*early).arg(OrEmpty(identity.as_ref())).arg(OrEmpty(*largest))
             }
             Self::Fill(FillRequest { entry, replaces, due, kept, if_current }, publish) => {
                 if !if_current.is_empty() {
                     let (keys, generations): (Vec<_>, Vec<_>) = if_current.iter().map(|(key, of)| (key, of.to_bytes())).unzip();
                     command.arg(keys).arg(generations.as_flattened());
                 }
-                let claim = replaces.claim().map(Claim::to_bytes);
-                command.arg(claim.as_ref().map_or(&[][..], |claim| &claim[..])).arg(&entry.bytes[..]);
-                command.arg(publish);
+                command.arg(OrEmpty(replaces.claim().map(Claim::to_bytes).as_ref())).arg(&entry.bytes[..]).arg(publish);
                 let is_late = matches!(replaces, WriteCondition::ClaimedOrNothing(_));
                 if kept.is_some() || due.is_some() || is_late {
-                    time_or_none(&mut command, *kept);
+                    command.arg(time_or_empty(*kept));
                 }
                 if due.is_some() || is_late {
-                    time_or_none(&mut command, *due);
+                    command.arg(time_or_empty(*due));
                 }
-                if is_late {
-                    command.arg("late");
-                }
+                command.arg(is_late.then_some("late"))
             }
             Self::Renew(ClaimRenewal { claim, lease, serves, .. }) => {
-                command.arg(&claim.to_bytes()).arg(lease.millis());
-                command.arg(&placeholder((!serves).then_some(claim))[..]);
+                command.arg(&claim.to_bytes()).arg(lease.millis()).arg(&placeholder((!serves).then_some(claim))[..])
             }
             Self::Abandon(ClaimRelease { claim, rest, left, .. }, publish) => {
-                command.arg(&claim.to_bytes()).arg(rest.map_or(0, Millis::millis)).arg(publish);
-                number_or_none(&mut command, left.map(millis));
+                command.arg(&claim.to_bytes()).arg(rest.map_or(0, Millis::millis)).arg(publish).arg(OrEmpty(left.map(millis)))
             }
-            Self::Delete(_, publish) => {
-                command.arg(publish);
-            }
+            Self::Delete(_, publish) => command.arg(publish),
             Self::Discard(DiscardRequest { seen, unless_current, .. }, publish) => {
                 if let Some((tag, generation)) = unless_current {
                     command.arg(tag).arg(&generation.to_bytes());
                 }
-                let identity = EntryHeader::identity(seen);
-                command.arg(identity.as_ref().map_or(&[][..], |identity| &identity[..])).arg(publish);
+                command.arg(OrEmpty(EntryHeader::identity(seen).as_ref())).arg(publish)
             }
-            Self::Ttl(_) | Self::FillMany(..) => {}
-            Self::Increment(increment, publish) => increment_arguments(&mut command, increment, publish),
-            Self::Swap(swap, publish) => swap_arguments(&mut command, swap, publish),
-            Self::Touch(_, TouchRequest { due, kept, tags }) => {
-                command.arg(kept.millis());
-                time_or_none(&mut command, *due);
-                if let Some(tags) = tags {
-                    command.arg(tag_section(tags).unwrap_or_default());
+            Self::Ttl(_) | Self::FillMany(..) => command,
+            Self::Increment(&IncrementRequest { by, counter, kept, .. }, publish) => match counter {
+                Counter::Bare => command.arg(by).arg(time_or_empty(kept)),
+                Counter::Plain(envelope) => {
+                    counter_arguments(command, by, envelope, &envelope.seal(&[]).unwrap_or_default()).arg(time_or_empty(kept))
                 }
+                Counter::Claimable(envelope, tags) => {
+                    // Any expiry gives an envelope without tags the version 2.
+                    let empty = Envelope { expires: Some(1), ..envelope }.seal_with(tags, &[]).unwrap_or_default();
+                    counter_arguments(command, by, envelope, &empty)
+                        .arg(empty.get(CLAIMABLE_HEADER..).unwrap_or_default())
+                        .arg(publish)
+                }
+            },
+            Self::Swap(swap, publish) => swap_arguments(command, swap, publish),
+            Self::Touch(_, TouchRequest { due, kept, tags }) => {
+                let tags = tags.as_ref().map(|tags| tag_section(tags).unwrap_or_default());
+                command.arg(kept.millis()).arg(time_or_empty(*due)).arg(tags)
             }
-            Self::Take(_, take) => take_arguments(&mut command, take),
-            Self::Tag(TagRequest { fresh, kept, .. }) => {
-                command.arg(&fresh.to_bytes());
-                time_or_none(&mut command, *kept);
-            }
-            Self::Invalidate(_) => {
-                command.arg(millis(INVALIDATION_RETENTION));
-            }
+            Self::Take(_, take) => command.arg(&pack_rate(take)),
+            Self::Tag(TagRequest { fresh, kept, .. }) => command.arg(&fresh.to_bytes()).arg(time_or_empty(*kept)),
+            Self::Invalidate(_) => command.arg(millis(INVALIDATION_RETENTION)),
         }
-        command
     }
 }
 
-fn swap_arguments(command: &mut Cmd, &SwapRequest { seen, is_exact, new, if_held, .. }: &SwapRequest<'_>, publish: &str) {
+fn swap_arguments<'c>(command: &'c mut Cmd, swap: &SwapRequest<'_>, publish: &str) -> &'c mut Cmd {
+    let SwapRequest { seen, is_exact, new, if_held, .. } = *swap;
     if let Some((lock, token)) = if_held {
         command.arg(lock.key()).arg(token.as_str());
     }
     let [read, bytes] = [seen, new.bytes()].map(|bytes| bytes.map_or(&[][..], |bytes| &bytes[..]));
     command.arg(read).arg(bytes).arg(publish);
     let is_claimed = EntryHeader::read(read).is_some_and(|header| header.claim.is_some());
-    command.arg(match (seen, new) {
+    let comparison = match (seen, new) {
         (None, _) => "absent",
         _ if is_exact => "exact",
-        (_, Replacement::SameExpiry(_)) if !is_claimed => return,
+        (_, Replacement::SameExpiry(_)) if !is_claimed => return command,
         _ => "envelope",
-    });
+    };
     match new {
-        Replacement::Nothing => _ = command.arg("delete"),
-        Replacement::SameExpiry(_) => _ = command.arg("keep"),
-        Replacement::NewExpiry { due, kept, .. } => {
-            time_or_none(command, kept);
-            time_or_none(command, due);
-        }
-    }
-}
-
-fn increment_arguments(command: &mut Cmd, &IncrementRequest { by, counter, kept, .. }: &IncrementRequest<'_>, publish: &str) {
-    match counter {
-        Counter::Bare => time_or_none(command.arg(by), kept),
-        Counter::Plain(envelope) => {
-            counter_arguments(command, by, envelope, &envelope.seal(&[]).unwrap_or_default());
-            time_or_none(command, kept);
-        }
-        Counter::Claimable(envelope, tags) => {
-            // Any expiry gives an envelope without tags the version 2.
-            let empty = Envelope { expires: Some(1), ..envelope }.seal_with(tags, &[]).unwrap_or_default();
-            counter_arguments(command, by, envelope, &empty);
-            command.arg(empty.get(CLAIMABLE_HEADER..).unwrap_or_default()).arg(publish);
-        }
+        Replacement::Nothing => command.arg(comparison).arg("delete"),
+        Replacement::SameExpiry(_) => command.arg(comparison).arg("keep"),
+        Replacement::NewExpiry { due, kept, .. } => command.arg(comparison).arg(time_or_empty(kept)).arg(time_or_empty(due)),
     }
 }
 
 /// The arguments of `counter.lua`. `empty` is the counter's envelope without a payload.
-fn counter_arguments(command: &mut Cmd, by: i64, envelope: Envelope, empty: &[u8]) {
+fn counter_arguments<'c>(command: &'c mut Cmd, by: i64, envelope: Envelope, empty: &[u8]) -> &'c mut Cmd {
     // The fields before `created`.
     let begin = empty.get(..14).unwrap_or_default();
     let form = if envelope.serializer == StageId::CBOR { "" } else { "text" };
-    command.arg(begin).arg(crc32fast::hash(begin)).arg(by).arg(envelope.created).arg(form);
+    command.arg(begin).arg(crc32fast::hash(begin)).arg(by).arg(envelope.created).arg(form)
 }
 
 /// Parses the reply of `entry_touch.lua`.
@@ -238,7 +217,7 @@ pub(crate) fn touch_outcome(reply: &Value) -> Result<TouchOutcome, RequestError>
     })
 }
 
-fn take_arguments(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance }: &TakeRequest) {
+fn pack_rate(&TakeRequest { ticks, cost, tolerance }: &TakeRequest) -> [u8; 28] {
     let mut packed = [0; 28];
     let mut rest = &mut packed[..];
     rest.put_u32_le(ticks);
@@ -246,7 +225,7 @@ fn take_arguments(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance }: &T
         rest.put_u64_le(u64::try_from(time / u128::from(ticks)).unwrap_or(u64::MAX));
         rest.put_u32_le(u32::try_from(time % u128::from(ticks)).unwrap_or(0));
     }
-    command.arg(&packed[..]);
+    packed
 }
 
 /// Parses the reply of `rate_take.lua`. `None` if the key holds other data.
@@ -276,8 +255,7 @@ fn fill_many(fills: &[FillRequest], publish: &str) -> Cmd {
     for (claim, kept, due) in terms.take(if are_alike { 1 } else { fills.len() }) {
         // No entry has a claim of this length.
         command.arg(claim.map(Claim::to_bytes).as_ref().map_or(&b"no claim at all"[..], |claim| &claim[..]));
-        time_or_none(&mut command, kept);
-        time_or_none(&mut command, due);
+        command.arg(time_or_empty(kept)).arg(time_or_empty(due));
     }
     command
 }

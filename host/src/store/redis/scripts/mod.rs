@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use redis::Cmd;
+use redis::{RedisWrite, ToRedisArgs};
 
 use crate::clock::Millis;
 use crate::names::LockKeys;
@@ -102,48 +102,42 @@ script!(RATE_TAKE, "rate_take.lua", 1);
 script!(TAG_BEGIN, "tag_begin.lua" after "clock.lua" "tag.lua", 1);
 script!(TAG_INVALIDATE, "tag_invalidate.lua" after "clock.lua" "tag.lua", 1);
 
-/// Operations on a lock that have one script for exclusive locks and another for shared ones.
+/// An operation on a lock that has one script for exclusive locks and another for shared ones.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum LockScript {
-    Acquire,
-    Release,
-    Extend,
-    /// The same on the lock's key only, without its companions.
-    ExtendKey,
-    Renew,
-    /// The same on the lock's key only.
-    RenewKey,
-    Holding,
-    Inspect,
-    Break,
-}
+pub(super) struct LockScript(&'static Script, &'static Script);
 
 impl LockScript {
+    pub(super) const ACQUIRE: Self = Self(&ACQUIRE, &SHARED_ACQUIRE);
+    pub(super) const RELEASE: Self = Self(&RELEASE, &SHARED_RELEASE);
+    pub(super) const EXTEND: Self = Self(&EXTEND, &SHARED_EXTEND);
+    /// The same on the lock's key only, without its companions.
+    pub(super) const EXTEND_KEY: Self = Self(&EXTEND_KEY, &SHARED_EXTEND_KEY);
+    pub(super) const RENEW: Self = Self(&RENEW, &SHARED_RENEW);
+    /// The same on the lock's key only.
+    pub(super) const RENEW_KEY: Self = Self(&RENEW_KEY, &SHARED_RENEW_KEY);
+    pub(super) const HOLDING: Self = Self(&HOLDING, &SHARED_HOLDING);
+    const INSPECT: Self = Self(&INSPECT, &SHARED_INSPECT);
+    const BREAK: Self = Self(&BREAK, &SHARED_BREAK);
+
     /// The script for this lock.
     pub(super) fn script(self, lock: &LockKeys) -> &'static Script {
-        let (plain, shared) = match self {
-            Self::Acquire => (&ACQUIRE, &SHARED_ACQUIRE),
-            Self::Release => (&RELEASE, &SHARED_RELEASE),
-            Self::Extend => (&EXTEND, &SHARED_EXTEND),
-            Self::ExtendKey => (&EXTEND_KEY, &SHARED_EXTEND_KEY),
-            Self::Renew => (&RENEW, &SHARED_RENEW),
-            Self::RenewKey => (&RENEW_KEY, &SHARED_RENEW_KEY),
-            Self::Holding => (&HOLDING, &SHARED_HOLDING),
-            Self::Inspect => (&INSPECT, &SHARED_INSPECT),
-            Self::Break => (&BREAK, &SHARED_BREAK),
-        };
-        if lock.share().is_alone() { plain } else { shared }
+        if lock.share().is_alone() { self.0 } else { self.1 }
     }
 }
 
-/// Adds a time in milliseconds to the arguments, or an empty one for no time.
-fn time_or_none(command: &mut Cmd, time: Option<Millis>) {
-    number_or_none(command, time.map(Millis::millis));
+/// An argument that is empty if it is `None`. A plain `Option` is left out then.
+struct OrEmpty<T>(Option<T>);
+
+impl<T: ToRedisArgs> ToRedisArgs for OrEmpty<T> {
+    fn write_redis_args<W: ?Sized + RedisWrite>(&self, out: &mut W) {
+        match &self.0 {
+            Some(argument) => argument.write_redis_args(out),
+            None => out.write_arg(b""),
+        }
+    }
 }
 
-fn number_or_none(command: &mut Cmd, number: Option<u64>) {
-    match number {
-        Some(number) => command.arg(number),
-        None => command.arg(""),
-    };
+/// A time in milliseconds, or an empty argument for no time.
+fn time_or_empty(time: Option<Millis>) -> OrEmpty<u64> {
+    OrEmpty(time.map(Millis::millis))
 }

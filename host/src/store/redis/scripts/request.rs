@@ -8,7 +8,7 @@ use redis::{Cmd, Value};
 use super::entry_script::EntryScript;
 use super::lock_batch::{LockBatch, Operation};
 use super::repetition::Repetition;
-use super::{LockScript, Script, time_or_none};
+use super::{LockScript, Script, time_or_empty};
 use crate::clock::Millis;
 use crate::names::{LockKeys, LockMode};
 use crate::store::locks::fence_ttl;
@@ -314,8 +314,8 @@ impl<'a> Request<'a> {
             Self::Batch(batch) => Some(batch.script()),
             Self::ServerId(_) => Some(&super::SERVER_ID),
             Self::Count(_) => Some(&super::SHARED_HOLDERS),
-            Self::Inspect(lock) => Some(LockScript::Inspect.script(lock)),
-            Self::Break(lock, ..) => Some(LockScript::Break.script(lock)),
+            Self::Inspect(lock) => Some(LockScript::INSPECT.script(lock)),
+            Self::Break(lock, ..) => Some(LockScript::BREAK.script(lock)),
             Self::FindWrongType(_) => Some(&super::FIND_WRONG_TYPE),
             Self::Entry(script) => Some(script.script()),
             Self::Get(_)
@@ -334,75 +334,40 @@ impl<'a> Request<'a> {
     pub(crate) fn command(&self) -> Cmd {
         match self {
             Self::Get(key) => simple("GET", key),
-            Self::Start(key, size) => {
-                let mut command = simple("GETRANGE", key);
-                command.arg(0).arg(size.saturating_sub(1));
-                command
-            }
+            Self::Start(key, size) => simple("GETRANGE", key).arg(0).arg(size.saturating_sub(1)).take(),
             Self::Length(key) => simple("STRLEN", key),
             Self::Exists(key) => simple("EXISTS", key),
             Self::Entry(script) => script.command(),
             Self::Set(entry, expire) => set(&entry.key, &entry.bytes, expire.map(Millis::millis)),
-            Self::SetNew(key, bytes, expire) => {
-                let mut command = set(key, bytes, Some(expire.millis()));
-                command.arg("NX");
-                command
-            }
-            Self::ServerId(key) => {
-                let mut command = simple("EVALSHA", super::SERVER_ID.digest());
-                command.arg(1).arg(key);
-                command
-            }
+            Self::SetNew(key, bytes, expire) => set(key, bytes, Some(expire.millis())).arg("NX").take(),
+            Self::ServerId(key) => simple("EVALSHA", super::SERVER_ID.digest()).arg(1).arg(key).take(),
             Self::Probe => set(PROBE, &Bytes::new(), Some(1)),
             Self::Run(script, lock, token, argument) => run(script, lock, token, *argument),
-            Self::Step(key, step) => {
-                let mut command = simple("EVALSHA", super::STEP.digest());
-                command.arg(1).arg(key).arg(step);
-                command
-            }
+            Self::Step(key, step) => simple("EVALSHA", super::STEP.digest()).arg(1).arg(key).arg(step).take(),
             Self::AcquireAll { locks, token, lease, fair } => {
-                let mut command = evaluate(&super::ACQUIRE_ALL, locks);
-                command.arg(token.as_str());
-                time_or_none(&mut command, *lease);
-                command.arg(if *fair { "fair" } else { "" });
-                command
+                let fair = if *fair { "fair" } else { "" };
+                evaluate(&super::ACQUIRE_ALL, locks).arg(token.as_str()).arg(time_or_empty(*lease)).arg(fair).take()
             }
             Self::Batch(batch) => batch.command(),
             Self::Ready(lock, token) => {
-                let mut command = simple("SET", lock.channel());
-                command.arg(token.as_str()).arg("NX").arg("PX").arg(READY_FOR_MS);
-                command
+                simple("SET", lock.channel()).arg(token.as_str()).arg("NX").arg("PX").arg(READY_FOR_MS).take()
             }
-            Self::Publish(channel, message, publish) => {
-                let mut command = simple(publish, channel);
-                command.arg(message);
-                command
-            }
-            Self::Count(lock) => evaluate(&super::SHARED_HOLDERS, std::slice::from_ref(lock)),
-            Self::Inspect(lock) => {
-                let mut command = evaluate(LockScript::Inspect.script(lock), std::slice::from_ref(lock));
-                command.arg(MAX_HOLDERS);
-                command
-            }
+            Self::Publish(channel, message, publish) => simple(publish, channel).arg(message).take(),
+            Self::Count(_) => evaluate(&super::SHARED_HOLDERS, self.locks()),
+            Self::Inspect(lock) => evaluate(LockScript::INSPECT.script(lock), self.locks()).arg(MAX_HOLDERS).take(),
             Self::Break(lock, seen, publish) => {
-                let mut command = evaluate(LockScript::Break.script(lock), std::slice::from_ref(lock));
-                command.arg(seen.as_str()).arg(publish);
-                command
+                evaluate(LockScript::BREAK.script(lock), self.locks()).arg(seen.as_str()).arg(publish).take()
             }
             Self::FindWrongType(locks) => {
-                let mut command = evaluate(&super::FIND_WRONG_TYPE, locks);
                 let alone = locks.first().is_none_or(|lock| lock.share().is_alone());
-                command.arg(if alone { "GET" } else { "ZCARD" });
-                command
+                evaluate(&super::FIND_WRONG_TYPE, locks).arg(if alone { "GET" } else { "ZCARD" }).take()
             }
         }
     }
 }
 
 fn simple(name: &str, key: &str) -> Cmd {
-    let mut command = Cmd::with_capacity(2, name.len() + key.len());
-    command.arg(name).arg(key);
-    command
+    Cmd::with_capacity(2, name.len() + key.len()).arg(name).arg(key).take()
 }
 
 fn set(key: &str, bytes: &Bytes, millis: Option<u64>) -> Cmd {
@@ -459,13 +424,11 @@ fn run(script: &Script, lock: &LockKeys, token: &Token, argument: Argument<'_>) 
                 LeaseChange::Reset(lease) => (Some(lease), Some("reset")),
                 LeaseChange::Extend(by) => (Some(by), None),
             };
-            time_or_none(&mut command, time);
-            command.arg(purpose);
+            command.arg(time_or_empty(time)).arg(purpose);
         }
         Argument::Queueing(waiter, queueing @ QueueMode { joins, fair, .. }, request) => {
             let lease = request.taken(queueing);
-            time_or_none(&mut command, lease);
-            command.arg(lease.map_or(0, fence_ttl));
+            command.arg(time_or_empty(lease)).arg(lease.map_or(0, fence_ttl));
             if !alone || joins || fair {
                 command.arg(waiter.place(lock, (joins || fair).then_some(request)));
                 command.arg(if joins { "join" } else { "" }).arg(if fair { "fair" } else { "" }).arg(waiter.publish);
