@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use redis::Value;
 use tokio::runtime::Handle;
 
-use super::connection::request_error::{RequestError, unexpected_reply};
+use super::connection::request_error::{RequestError, digits, reply_error};
 use super::topology::Topology;
 use crate::clock::millis;
 
@@ -139,22 +139,13 @@ fn signed(millis: u64) -> i64 {
 
 /// Parses the reply to `TIME`: seconds and microseconds.
 fn read(reply: &Value) -> Result<u64, RequestError> {
-    let number = |part: &Value| match part {
-        Value::BulkString(digits) => std::str::from_utf8(digits).ok()?.parse::<u64>().ok(),
-        _ => None,
-    };
-    match reply {
-        Value::ServerError(error) => return Err(RequestError::Answer(error.clone())),
-        Value::Array(parts) => {
-            if let [seconds, micros] = parts.as_slice()
-                && let (Some(seconds), Some(micros)) = (number(seconds), number(micros))
-            {
-                return Ok(seconds.saturating_mul(1_000).saturating_add(micros / 1_000));
-            }
-        }
-        _ => {}
+    if let Value::Array(parts) = reply
+        && let [seconds, micros] = parts.as_slice()
+        && let (Some(seconds), Some(micros)) = (digits(seconds), digits(micros))
+    {
+        return Ok(seconds.saturating_mul(1_000).saturating_add(micros / 1_000));
     }
-    Err(unexpected_reply("a time", reply))
+    Err(reply_error("a time", reply))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::connection::request_error::{RequestError, integer, unexpected_reply};
+use super::connection::request_error::{RequestError, integer, reply_error, utf8};
 use super::connection::{OpenConnection, PushHandler, Socket};
 use super::executor::Executor;
 use super::locks::messages;
@@ -151,8 +151,7 @@ impl Subscriptions {
                 let live = server.connect_subscriptions(self.push_handler(), deadline).await?;
                 match live.send(redis::cmd(commands.0).arg(channel), deadline).await? {
                     Value::Push { .. } => Ok(live),
-                    Value::ServerError(error) => Err(RequestError::Answer(error)),
-                    other => Err(unexpected_reply("a confirmation", &other)),
+                    other => Err(reply_error("a confirmation", &other)),
                 }
             };
             match attempt.await {
@@ -343,8 +342,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
 /// Handles a push message of a subscribed connection.
 fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, socket: &Socket) {
     let Some(subscriptions) = subscriptions.upgrade() else { return };
-    let Some(Value::BulkString(channel)) = push.data.first() else { return };
-    let Ok(channel) = std::str::from_utf8(channel) else { return };
+    let Some(channel) = push.data.first().and_then(utf8) else { return };
     let topic = lock(&subscriptions.topics).get(channel).cloned();
     let Some(topic) = topic else { return };
     let is_step_back = matches!(push.data.get(1), Some(Value::BulkString(message)) if message == STEP_BACK.as_bytes());

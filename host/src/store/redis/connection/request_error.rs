@@ -15,23 +15,31 @@ pub(crate) const ANNOUNCE: &str = "cluster-announce-ip and cluster-announce-port
 pub(crate) const BAD_FENCE: &str = "BADFENCE";
 
 /// Why a request has no usable reply.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum RequestError {
     /// There is no connection, so nothing was sent.
+    #[error("{0}")]
     Unreachable(String),
     /// There is no connection, and waiting does not help. Nothing was sent.
+    #[error("{0}")]
     Unusable(String),
     /// The credentials were refused when connecting, so nothing was sent.
+    #[error("{0}")]
     Refused(String),
     /// The connection broke when something may have been sent.
+    #[error("{0}")]
     Lost(String),
     /// No reply came in time.
+    #[error("no answer within {0:?}")]
     TimedOut(Duration),
     /// The server's reply is an error.
+    #[error("{}", error_text(.0))]
     Answer(ServerError),
     /// The reply does not have the expected form.
+    #[error("{0}")]
     Unexpected(String),
     /// The server may delete locks by this policy. The request may have taken its lock if its token has a stray request.
+    #[error("maxmemory-policy is {0}")]
     EvictsLocks(String),
 }
 
@@ -136,19 +144,6 @@ impl RequestError {
     }
 }
 
-impl std::fmt::Display for RequestError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Unreachable(why) | Self::Unusable(why) | Self::Refused(why) | Self::Lost(why) | Self::Unexpected(why) => {
-                f.write_str(why)
-            }
-            Self::TimedOut(limit) => write!(f, "no answer within {limit:?}"),
-            Self::Answer(error) => f.write_str(&error_text(error)),
-            Self::EvictsLocks(policy) => write!(f, "maxmemory-policy is {policy}"),
-        }
-    }
-}
-
 /// Whether an error reply with this code is temporary.
 fn passes(code: &str) -> bool {
     matches!(code, "LOADING" | "CLUSTERDOWN" | "TRYAGAIN" | "MASTERDOWN" | "MISCONF" | "BUSY" | "NOREPLICAS")
@@ -187,6 +182,25 @@ pub(crate) fn unexpected_reply(wanted: &str, reply: &Value) -> RequestError {
     RequestError::Unexpected(format!("the reply is {reply:?} where {wanted} should be"))
 }
 
+/// The same, unless the reply is an error of the server.
+pub(crate) fn reply_error(wanted: &str, reply: &Value) -> RequestError {
+    match reply {
+        Value::ServerError(error) => RequestError::Answer(error.clone()),
+        other => unexpected_reply(wanted, other),
+    }
+}
+
+/// A string reply, if it is UTF-8.
+pub(crate) fn utf8(reply: &Value) -> Option<&str> {
+    let Value::BulkString(bytes) = reply else { return None };
+    std::str::from_utf8(bytes).ok()
+}
+
+/// A number in a string reply.
+pub(crate) fn digits(reply: &Value) -> Option<u64> {
+    utf8(reply)?.parse().ok()
+}
+
 /// An integer reply.
 pub(crate) fn integer(reply: &Value) -> Result<i64, RequestError> {
     match reply {
@@ -200,8 +214,7 @@ pub(crate) fn lines(reply: &Value, wanted: &str) -> Result<String, RequestError>
     match reply {
         Value::BulkString(text) => Ok(String::from_utf8_lossy(text).into_owned()),
         Value::VerbatimString { text, .. } => Ok(text.clone()),
-        Value::ServerError(error) => Err(RequestError::Answer(error.clone())),
-        _ => Err(unexpected_reply(wanted, reply)),
+        _ => Err(reply_error(wanted, reply)),
     }
 }
 

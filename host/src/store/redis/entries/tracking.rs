@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::store::InvalidationListener;
 use crate::store::redis::connection::deadline::in_time;
-use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
+use crate::store::redis::connection::request_error::{RequestError, reply_error, utf8};
 use crate::store::redis::connection::{OpenConnection, Socket};
 use crate::store::redis::server::Server;
 use crate::store::redis::topology::Topology;
@@ -123,10 +123,8 @@ impl Inner {
             // All keys were deleted, or may have been.
             return listeners.iter().for_each(|entries| entries.listener.all_changed());
         };
-        for key in keys {
-            let Value::BulkString(key) = key else { continue };
-            // Keys of this crate are always text.
-            let Ok(key) = std::str::from_utf8(key) else { continue };
+        // Keys of this crate are always text.
+        for key in keys.iter().filter_map(utf8) {
             let concerned = listeners.iter().filter(|entries| key.starts_with(&entries.prefix));
             concerned.for_each(|entries| entries.listener.changed(key));
         }
@@ -256,8 +254,7 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
             let live = primary.connect_tracking(Arc::new(on_push), deadline).await?;
             match live.send(command, deadline).await? {
                 Value::Okay => {}
-                Value::ServerError(error) => return Err(RequestError::Answer(error)),
-                other => return Err(unexpected_reply("a confirmation", &other)),
+                other => return Err(reply_error("a confirmation", &other)),
             }
             if !is_primary(&live, deadline).await? {
                 return Err(RequestError::Unreachable(format!("{} is not a primary", primary.connector().target)));
@@ -441,7 +438,7 @@ async fn owners_named_by(primary: &Server, feed: &OpenConnection, deadline: Inst
 
 async fn view(primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
     let reply = feed.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?;
-    shards(reply, primary.connector().endpoint())
+    shards(&reply, primary.connector().endpoint())
 }
 
 fn owners(view: &[Shard]) -> Owners {

@@ -8,7 +8,9 @@ use futures_util::FutureExt as _;
 use redis::Value;
 
 use crate::names::{COMPANION, Holder, LockKeys, Prefix};
-use crate::store::redis::connection::request_error::{BAD_FENCE, RequestError, integer, time_left, unexpected_reply};
+use crate::store::redis::connection::request_error::{
+    BAD_FENCE, RequestError, digits, integer, time_left, unexpected_reply, utf8,
+};
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::request::Request;
 use crate::store::redis::sweep::{Visited, escaped, sweep};
@@ -63,27 +65,15 @@ pub(super) fn lock_info(lock: &LockKeys, reply: &Value) -> Result<Option<LockInf
 
 /// Parses one holder of `inspect_common.lua`; `None` for one that another program has added.
 fn holder([share, label, digest, left, fence]: &[Value; 5]) -> Result<Option<HolderInfo>, RequestError> {
-    let part = match text(share) {
+    let part = match utf8(share) {
         Some("-") => HolderAccess::All,
         Some("r") => HolderAccess::Reads,
         Some("w") => HolderAccess::Writes,
         Some("p") => HolderAccess::Permit,
         _ => return Ok(None),
     };
-    let label = text(label).and_then(|label| Holder::new(label).ok());
-    let fingerprint = text(digest).and_then(Fingerprint::parse).ok_or_else(|| unexpected_reply("a digest", digest))?;
+    // Labels of other programs may be any bytes.
+    let label = utf8(label).and_then(|label| Holder::new(label).ok());
+    let fingerprint = utf8(digest).and_then(Fingerprint::parse).ok_or_else(|| unexpected_reply("a digest", digest))?;
     Ok(Some(HolderInfo { label, fingerprint, part, fence: digits(fence), lease_left: time_left(integer(left)?) }))
-}
-
-/// A number in a text.
-pub(super) fn digits(value: &Value) -> Option<u64> {
-    text(value)?.parse().ok()
-}
-
-fn text(value: &Value) -> Option<&str> {
-    match value {
-        // Labels of other programs may be any bytes.
-        Value::BulkString(bytes) => std::str::from_utf8(bytes).ok(),
-        _ => None,
-    }
 }

@@ -5,7 +5,7 @@ use std::mem::DropGuard;
 use futures_util::future::{BoxFuture, FutureExt, join_all, try_join};
 use redis::Value;
 
-use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
+use super::connection::request_error::{BAD_FENCE, RequestError, cause, digits, integer, time_left};
 use super::scripts::lock_batch::Operation;
 use super::scripts::request::{Argument, LeaseChange, Request, may_overtake};
 use super::scripts::{self, LockScript};
@@ -50,7 +50,7 @@ impl LockStore for RedisStore {
                 }
                 Ok(reply) => reply,
             };
-            if let Some(fence) = inspect::digits(&reply) {
+            if let Some(fence) = digits(&reply) {
                 return Ok(Attempt::Acquired { fence });
             }
             match numbers(&reply).as_deref() {
@@ -103,7 +103,7 @@ impl LockStore for RedisStore {
             if matches!(reply, Value::Int(1)) {
                 return Ok(ReleaseOutcome::Now);
             }
-            if let Some(fence) = inspect::digits(&reply) {
+            if let Some(fence) = digits(&reply) {
                 return Ok(ReleaseOutcome::Passed { fence, in_full: true });
             }
             match numbers_or_warning(lock, &reply).as_deref() {
@@ -127,7 +127,7 @@ impl LockStore for RedisStore {
             let argument = Argument::Lease(LeaseChange::Confirm(lease));
             match self.ask(Request::Run(LockScript::RENEW.script(lock), lock, token, argument)).await {
                 Err(error) if is_half_moved(&error) => Ok(None),
-                reply => Ok(inspect::digits(&reply?)),
+                reply => Ok(digits(&reply?)),
             }
         }
         .boxed()
@@ -351,24 +351,19 @@ async fn attempt_all(store: &RedisStore, locks: &[LockKeys], request: &AcquireRe
         }
         reply => reply?,
     };
-    let Value::Array(parts) = &reply else { return Err(store.unexpected_reply("an attempt's outcome", &reply)) };
+    let parts = if let Value::Array(parts) = &reply { parts.as_slice() } else { &[] };
     let which = |which: &i64| usize::try_from(*which).ok().and_then(|which| which.checked_sub(1)).filter(|at| *at < locks.len());
-    match parts.as_slice() {
-        [Value::Int(1), Value::Int(fence)] => return Ok(AttemptAll::Acquired { fence: fence.unsigned_abs() }),
-        [Value::Int(2)] => return Err(already_released(&store.address)),
-        [Value::Int(0), Value::Int(at), Value::Int(left)] => {
-            if let Some(first) = which(at) {
-                return Ok(AttemptAll::Busy { first, lease_left: time_left(*left) });
-            }
+    match parts {
+        [Value::Int(1), Value::Int(fence)] => Ok(AttemptAll::Acquired { fence: fence.unsigned_abs() }),
+        [Value::Int(2)] => Err(already_released(&store.address)),
+        [Value::Int(0), Value::Int(at), Value::Int(left)] if let Some(first) = which(at) => {
+            Ok(AttemptAll::Busy { first, lease_left: time_left(*left) })
         }
-        [Value::Int(3), Value::Int(at), Value::BulkString(why)] => {
-            if let Some(lock) = which(at).and_then(|at| locks.get(at)) {
-                let why = String::from_utf8_lossy(why).into_owned();
-                let key = if why.contains(BAD_FENCE) { lock.fence() } else { lock.key() };
-                return Err(Invalid::ForeignKey { key: key.to_owned(), why }.into());
-            }
+        [Value::Int(3), Value::Int(at), Value::BulkString(why)] if let Some(lock) = which(at).and_then(|at| locks.get(at)) => {
+            let why = String::from_utf8_lossy(why).into_owned();
+            let key = if why.contains(BAD_FENCE) { lock.fence() } else { lock.key() };
+            Err(Invalid::ForeignKey { key: key.to_owned(), why }.into())
         }
-        _ => {}
+        _ => Err(store.unexpected_reply("an attempt's outcome", &reply)),
     }
-    Err(store.unexpected_reply("an attempt's outcome", &reply))
 }

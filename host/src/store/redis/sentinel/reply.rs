@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use redis::Value;
 
 use crate::store::address::Endpoint;
-use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
+use crate::store::redis::connection::request_error::{RequestError, reply_error, unexpected_reply};
 
 /// One Sentinel's information about the primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,14 +78,13 @@ impl PrimaryInfo {
     /// Parses the reply to `SENTINEL MASTER`.
     pub(crate) fn read(primary: &Value) -> Result<Self, RequestError> {
         let fields = fields(primary)?;
-        let field =
-            |name: &str| fields.get(name).ok_or_else(|| unexpected_reply("a Sentinel's information on a primary", primary));
+        let incomplete = || unexpected_reply("a Sentinel's information on a primary", primary);
+        let field = |name: &str| fields.get(name).ok_or_else(incomplete);
         let number = |name: &str| field(name)?.parse().map_err(|_| unexpected_reply("a number", primary));
         Ok(Self {
             epoch: number("config-epoch")?,
             run_id: field("runid")?.clone(),
-            endpoint: self::endpoint(&fields)
-                .ok_or_else(|| unexpected_reply("a Sentinel's information on a primary", primary))?,
+            endpoint: self::endpoint(&fields).ok_or_else(incomplete)?,
             replacing: has_flag(field("flags")?, &["failover_in_progress"]),
             sentinels: usize::try_from(number("num-other-sentinels")?).unwrap_or(usize::MAX).saturating_add(1),
         })
@@ -208,8 +207,7 @@ pub(crate) fn fields(value: &Value) -> Result<HashMap<String, String>, RequestEr
                 _ => Err(unexpected_reply("a field with a value", value)),
             })
             .collect(),
-        Value::ServerError(error) => Err(RequestError::Answer(error.clone())),
-        other => Err(unexpected_reply("fields", other)),
+        other => Err(reply_error("fields", other)),
     }
 }
 

@@ -10,7 +10,7 @@ use redis::Value;
 use tokio::time::{Instant, sleep};
 
 use super::connection::OpenConnection;
-use super::connection::request_error::{RequestError, unexpected_reply};
+use super::connection::request_error::{RequestError, reply_error, utf8};
 use super::executor::Executor;
 use super::proxy;
 use super::server::Server;
@@ -169,7 +169,7 @@ impl Sweep<'_> {
             let Some(cursor) = next else { break };
             let mut scan = redis::cmd("SCAN");
             scan.arg(cursor).arg("MATCH").arg(self.pattern).arg("COUNT").arg(BATCH);
-            let (cursor, mut keys) = page(live.send(&scan, self.executor.deadline()).await?)?;
+            let (cursor, mut keys) = page(&live.send(&scan, self.executor.deadline()).await?)?;
             next = (cursor != b"0").then_some(cursor);
             *lock(&self.step) = Some(Instant::now());
             if *slots != SlotSet::ALL {
@@ -239,22 +239,13 @@ impl RetryBudget {
 const BATCH: u32 = 500;
 
 /// One page of a scan: the next cursor, and the keys.
-fn page(reply: Value) -> Result<(Vec<u8>, Vec<String>), RequestError> {
+fn page(reply: &Value) -> Result<(Vec<u8>, Vec<String>), RequestError> {
     match reply {
-        Value::ServerError(error) => Err(RequestError::Answer(error)),
-        Value::Array(parts) => match <[Value; 2]>::try_from(parts) {
-            Ok([Value::BulkString(next), Value::Array(keys)]) => {
-                let text = |key| match key {
-                    // Keys of this crate are always text.
-                    Value::BulkString(key) => String::from_utf8(key).ok(),
-                    _ => None,
-                };
-                Ok((next, keys.into_iter().filter_map(text).collect()))
-            }
-            Ok(parts) => Err(unexpected_reply("a page of keys", &Value::Array(parts.into()))),
-            Err(parts) => Err(unexpected_reply("a page of keys", &Value::Array(parts))),
-        },
-        other => Err(unexpected_reply("a page of keys", &other)),
+        Value::Array(parts) if let [Value::BulkString(next), Value::Array(keys)] = parts.as_slice() => {
+            // Keys of this crate are always text.
+            Ok((next.clone(), keys.iter().filter_map(utf8).map(str::to_owned).collect()))
+        }
+        other => Err(reply_error("a page of keys", other)),
     }
 }
 

@@ -46,7 +46,7 @@ impl View {
             Topology::Many(_) => match live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await? {
                 Value::ServerError(error) if RequestError::Answer(error.clone()).is_withheld() => {
                     tracing::debug!(?error, "the server does not report which slots are being migrated (CLUSTER NODES)");
-                    of_shards(shards(live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, asked)?, asked)
+                    of_shards(shards(&live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, asked)?, asked)
                 }
                 reply => {
                     of_nodes(&lines(&reply, "a list of nodes")?, asked).ok_or_else(|| unexpected_reply("a list of nodes", &reply))

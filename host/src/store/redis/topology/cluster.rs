@@ -235,7 +235,7 @@ impl Cluster {
                     node.reconnect();
                 }
             })?;
-            Ok((shards(reply, node.connector().endpoint())?, ids))
+            Ok((shards(&reply, node.connector().endpoint())?, ids))
         });
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut failed = RequestError::Unreachable("no node is known".into());
@@ -381,7 +381,7 @@ async fn announced_address(node: &Server, deadline: Instant) -> Result<(Endpoint
     let nodes = lines(&live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await?, "a list of nodes")?;
     let me = myself(&nodes).ok_or_else(unknown)?;
     // Only `CLUSTER SLOTS` has the names for clients, which may differ.
-    let shards = shards(live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, Some(asked))?;
+    let shards = shards(&live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, Some(asked))?;
     let mine = shards.into_iter().find(|shard| shard.id == me).ok_or_else(unknown)?;
     Ok((asked.clone(), mine.primary))
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::replication::Replication;
 use crate::store::redis::connection::OpenConnection;
-use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
+use crate::store::redis::connection::request_error::{RequestError, reply_error};
 
 /// The role of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,27 +23,24 @@ pub(crate) enum Role {
 impl Role {
     /// Asks the server behind a connection.
     pub(crate) async fn of(live: &OpenConnection, deadline: Instant) -> Result<Self, RequestError> {
-        match Self::read(live.send(&redis::cmd("ROLE"), deadline).await?)? {
+        match Self::read(&live.send(&redis::cmd("ROLE"), deadline).await?)? {
             Self::Unknown => Self::of_info(&live.send(redis::cmd("INFO").arg("replication"), deadline).await?),
             role => Ok(role),
         }
     }
 
     /// Parses the reply to `ROLE`.
-    fn read(reply: Value) -> Result<Self, RequestError> {
-        let parts = match reply {
-            Value::Array(parts) => parts,
-            Value::ServerError(error) => {
-                let fault = RequestError::Answer(error);
-                return if fault.is_withheld() { Ok(Self::Unknown) } else { Err(fault) };
+    fn read(reply: &Value) -> Result<Self, RequestError> {
+        match reply {
+            Value::Array(parts) if let [Value::BulkString(role), ..] = parts.as_slice() => {
+                Ok(if role == b"master" { Self::Primary } else { Self::Replica })
             }
-            other => return Err(unexpected_reply("a role", &other)),
-        };
-        match parts.as_slice() {
-            [Value::BulkString(role), ..] => Ok(if role == b"master" { Self::Primary } else { Self::Replica }),
             // Envoy puts the reply of a server into a list.
-            [only @ Value::Array(_)] => Self::read(only.clone()),
-            _ => Err(unexpected_reply("a role", &Value::Array(parts))),
+            Value::Array(parts) if let [only @ Value::Array(_)] = parts.as_slice() => Self::read(only),
+            other => {
+                let fault = reply_error("a role", other);
+                if fault.is_withheld() { Ok(Self::Unknown) } else { Err(fault) }
+            }
         }
     }
 
@@ -73,9 +70,9 @@ mod tests {
     #[test]
     fn role_reply_is_parsed() {
         let reply = |role| Value::Array(vec![text(role), Value::Int(14), Value::Array(Vec::new())]);
-        assert_eq!(Role::read(reply("master")).unwrap(), Role::Primary);
-        assert_eq!(Role::read(Value::Array(vec![reply("slave")])).unwrap(), Role::Replica);
-        assert!(Role::read(Value::Nil).is_err());
+        assert_eq!(Role::read(&reply("master")).unwrap(), Role::Primary);
+        assert_eq!(Role::read(&Value::Array(vec![reply("slave")])).unwrap(), Role::Replica);
+        assert!(Role::read(&Value::Nil).is_err());
     }
 
     #[test]
@@ -83,10 +80,10 @@ mod tests {
         for refusal in
             ["ERR unknown command 'ROLE', with args beginning with: ", "NOPERM this user has no permissions", "ERR nope"]
         {
-            assert_eq!([Role::read(error(refusal)).unwrap(), Role::of_info(&error(refusal)).unwrap()], [Role::Unknown; 2]);
+            assert_eq!([Role::read(&error(refusal)).unwrap(), Role::of_info(&error(refusal)).unwrap()], [Role::Unknown; 2]);
         }
         let loading = error("LOADING Redis is loading");
-        assert!(Role::of_info(&loading).is_err() && Role::read(loading).is_err());
+        assert!(Role::of_info(&loading).is_err() && Role::read(&loading).is_err());
     }
 
     #[test]

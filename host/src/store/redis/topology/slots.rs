@@ -13,7 +13,7 @@ use super::shard_members::ShardMembers;
 use crate::names::{LockKeys, hash_tag};
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::Path;
-use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
+use crate::store::redis::connection::request_error::{RequestError, reply_error, unexpected_reply};
 use crate::store::redis::server::Server;
 
 /// The number of slots of a cluster.
@@ -40,14 +40,9 @@ pub(crate) struct Shard {
 }
 
 /// Parses the reply to `CLUSTER SLOTS` of the node `asked`.
-pub(crate) fn shards(reply: Value, asked: Option<&Endpoint>) -> Result<Vec<Shard>, RequestError> {
-    match reply {
-        Value::Array(entries) => {
-            entries.iter().map(|entry| shard(entry, asked).ok_or_else(|| unexpected_reply("a range of slots", entry))).collect()
-        }
-        Value::ServerError(error) => Err(RequestError::Answer(error)),
-        other => Err(unexpected_reply("a map of slots", &other)),
-    }
+pub(crate) fn shards(reply: &Value, asked: Option<&Endpoint>) -> Result<Vec<Shard>, RequestError> {
+    let Value::Array(entries) = reply else { return Err(reply_error("a map of slots", reply)) };
+    entries.iter().map(|entry| shard(entry, asked).ok_or_else(|| unexpected_reply("a range of slots", entry))).collect()
 }
 
 fn shard(entry: &Value, asked: Option<&Endpoint>) -> Option<Shard> {
@@ -274,7 +269,7 @@ mod tests {
         let node = |host: Value, port| Value::Array(vec![host, Value::Int(port), text("id"), Value::Array(vec![])]);
         let range = Value::Array(vec![Value::Int(0), Value::Int(9), node(text("b"), 2), node(Value::Nil, 3), node(text("?"), 4)]);
         let asked = endpoint("a", 1);
-        let shards = shards(Value::Array(vec![range]), Some(&asked)).unwrap();
+        let shards = shards(&Value::Array(vec![range]), Some(&asked)).unwrap();
         let replicas = vec![endpoint("a", 3), endpoint("a", 4)];
         assert_eq!(
             shards,
