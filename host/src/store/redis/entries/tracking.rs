@@ -88,7 +88,7 @@ impl Tracker {
             (number, !std::mem::replace(&mut tracked.runs, true))
         };
         if starts {
-            migrating_task::start(&TrackingTask(self.0.clone()), runtime);
+            migrating_task::start(self, runtime);
         }
         self.0.changed.notify_one();
         Box::new(DropGuard::new(Arc::downgrade(&self.0), move |inner| {
@@ -138,11 +138,7 @@ impl Tracked {
     }
 }
 
-/// The task that tracks.
-#[derive(Clone)]
-struct TrackingTask(Arc<Inner>);
-
-impl MigratingTask for TrackingTask {
+impl MigratingTask for Tracker {
     fn run(self) -> impl Future<Output = ()> + Send + 'static {
         keep_tracking(self.0)
     }
@@ -225,12 +221,17 @@ const CHECK: Duration = Duration::from_secs(1);
 
 /// Connections over which all primaries report changes.
 struct TrackingSession {
-    primaries: Vec<Arc<Server>>,
-    feeds: Vec<Arc<OpenConnection>>,
-    /// For each feed, the time before which it has reported all changes.
-    heard: Vec<Mutex<Instant>>,
+    feeds: Vec<Feed>,
     /// The primaries according to all nodes of a cluster.
     owners: Option<Owners>,
+}
+
+/// The connection over which one primary reports changes.
+struct Feed {
+    primary: Arc<Server>,
+    live: Arc<OpenConnection>,
+    /// The time before which it has reported all changes.
+    heard: Mutex<Instant>,
 }
 
 /// Turns on tracking at all primaries. Fails if a server is not a primary, so that the caller pauses before it tries again.
@@ -243,7 +244,7 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
     for prefix in outermost(listeners.values().map(|entries| entries.prefix.as_str())) {
         command.arg("PREFIX").arg(prefix);
     }
-    let feeds = primaries.iter().map(|primary| {
+    let feeds = primaries.into_iter().map(|primary| {
         let (inner, command) = (Arc::downgrade(inner), &command);
         async move {
             let on_push = move |push: &PushInfo, _: &Socket| {
@@ -264,16 +265,15 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
             {
                 return Err(RequestError::Unreachable("the Sentinels are replacing the primary, or have done so".into()));
             }
-            Ok(live)
+            Ok(Feed { primary, live, heard: Mutex::new(began) })
         }
     });
     let feeds = try_join_all(feeds).await?;
     let owners = match &inner.topology {
         Topology::One(_) => None,
-        Topology::Many(_) => Some(agreed_owners(&primaries, &feeds, deadline).await?),
+        Topology::Many(_) => Some(agreed_owners(&feeds, deadline).await?),
     };
-    let heard = feeds.iter().map(|_| Mutex::new(began)).collect();
-    Ok(TrackingSession { primaries, feeds, heard, owners })
+    Ok(TrackingSession { feeds, owners })
 }
 
 /// The prefixes that do not begin with another one: servers refuse prefixes that overlap.
@@ -303,10 +303,10 @@ impl TrackingSession {
         let next = start_tracking(inner, &wanted).await.ok()?;
         // These replies arrive after the reports of all changes from before the new session.
         let deadline = Instant::now() + inner.timeout;
-        let are_primaries = try_join_all(self.feeds.iter().map(|feed| is_primary(feed, deadline))).await.ok()?;
+        let are_primaries = try_join_all(self.feeds.iter().map(|feed| is_primary(&feed.live, deadline))).await.ok()?;
         // A connection to a server that was replaced is closed.
-        let are_open = !self.feeds.iter().any(|feed| feed.is_closed());
-        let same_servers = are_open && self.are_same(&next.primaries) && self.owners == next.owners;
+        let are_open = !self.feeds.iter().any(|feed| feed.live.is_closed());
+        let same_servers = are_open && self.are_same(next.feeds.iter().map(|feed| &feed.primary)) && self.owners == next.owners;
         if !same_servers || are_primaries.contains(&false) {
             return None;
         }
@@ -320,7 +320,7 @@ impl TrackingSession {
 
     /// Lets copies be served until the next reply of a feed is overdue.
     fn extend_trust(&self, inner: &Inner) {
-        let Some(heard) = self.heard.iter().map(|heard| *lock(heard)).min() else {
+        let Some(heard) = self.feeds.iter().map(|feed| *lock(&feed.heard)).min() else {
             return;
         };
         let listeners: Vec<_> = lock(&inner.tracked).listeners.values().map(|entries| Arc::clone(&entries.listener)).collect();
@@ -331,7 +331,7 @@ impl TrackingSession {
 
     /// Returns when changes may be missed.
     async fn until_stale(&self, inner: &Inner, changes: &mut Option<watch::Receiver<()>>) {
-        let closed = select_all(self.feeds.iter().map(|feed| Box::pin(feed.closed())));
+        let closed = select_all(self.feeds.iter().map(|feed| Box::pin(feed.live.closed())));
         let (mut closed, mut primary_changed) = (pin!(closed), pin!(self.primary_changed(inner)));
         loop {
             tokio::select! {
@@ -344,7 +344,7 @@ impl TrackingSession {
                     return;
                 }
                 () = Topology::changed(changes) => {
-                    if !self.are_same(&inner.topology.known_primaries()) {
+                    if !self.are_same(inner.topology.known_primaries().iter()) {
                         return;
                     }
                 }
@@ -355,29 +355,25 @@ impl TrackingSession {
     /// Returns when one of the servers is no longer a primary, may not be one, or names other primaries. Each is asked separately,
     /// so that a silent one does not hide the others. False if it is only silent.
     async fn primary_changed(&self, inner: &Inner) -> bool {
-        let silent_or_replica =
-            select_all(self.primaries.iter().zip(&self.feeds).zip(&self.heard).map(|((primary, feed), heard)| {
-                Box::pin(async move {
-                    loop {
-                        sleep(CHECK).await;
-                        let asked = Instant::now();
-                        let deadline = asked + inner.timeout;
-                        // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
-                        match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
-                            // The reply comes after the reports of all earlier changes.
-                            Some(Ok(true)) => {
-                                *lock(heard) = asked;
-                                self.extend_trust(inner);
-                            }
-                            Some(Ok(false)) => return true,
-                            Some(Err(_)) | None => {
-                                feed.close();
-                                return false;
-                            }
-                        }
-                    }
-                })
-            }));
+        let watch = async |feed: &Feed| loop {
+            sleep(CHECK).await;
+            let asked = Instant::now();
+            let deadline = asked + inner.timeout;
+            // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
+            match in_time(deadline, pin!(self.is_still_primary(feed, deadline))).await {
+                // The reply comes after the reports of all earlier changes.
+                Some(Ok(true)) => {
+                    *lock(&feed.heard) = asked;
+                    self.extend_trust(inner);
+                }
+                Some(Ok(false)) => return true,
+                Some(Err(_)) | None => {
+                    feed.live.close();
+                    return false;
+                }
+            }
+        };
+        let silent_or_replica = select_all(self.feeds.iter().map(|feed| Box::pin(watch(feed))));
         tokio::select! {
             (is_replaced, ..) = silent_or_replica => is_replaced,
             () = self.sentinel_objects() => true,
@@ -385,28 +381,28 @@ impl TrackingSession {
     }
 
     /// Whether a server is still a primary and, in a cluster, names the same primaries as before.
-    async fn is_still_primary(&self, primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<bool, RequestError> {
-        if !is_primary(feed, deadline).await? {
+    async fn is_still_primary(&self, feed: &Feed, deadline: Instant) -> Result<bool, RequestError> {
+        if !is_primary(&feed.live, deadline).await? {
             return Ok(false);
         }
         match &self.owners {
             None => Ok(true),
-            Some(owners) => Ok(owners_named_by(primary, feed, deadline).await? == *owners),
+            Some(agreed) => Ok(owners(&view(feed, deadline).await?) == *agreed),
         }
     }
 
     /// Returns when a Sentinel no longer names the single server as the primary.
     async fn sentinel_objects(&self) {
-        let ([primary], [feed]) = (self.primaries.as_slice(), self.feeds.as_slice()) else { return pending().await };
-        match (primary.sentinels(), &feed.identity().run_id) {
+        let [Feed { primary, live, .. }] = self.feeds.as_slice() else { return pending().await };
+        match (primary.sentinels(), &live.identity().run_id) {
             (Some(sentinels), Some(run_id)) => sentinels.until_one_says(|named| !named.names(run_id), CHECK).await,
             _ => pending().await,
         }
     }
 
-    fn are_same(&self, primaries: &[Arc<Server>]) -> bool {
-        primaries.len() == self.primaries.len()
-            && primaries.iter().all(|primary| self.primaries.iter().any(|known| Arc::ptr_eq(known, primary)))
+    fn are_same<'a>(&self, mut primaries: impl ExactSizeIterator<Item = &'a Arc<Server>>) -> bool {
+        primaries.len() == self.feeds.len()
+            && primaries.all(|primary| self.feeds.iter().any(|feed| Arc::ptr_eq(&feed.primary, primary)))
     }
 }
 
@@ -420,25 +416,13 @@ async fn is_primary(feed: &OpenConnection, deadline: Instant) -> Result<bool, Re
 type Owners = BTreeSet<String>;
 
 /// The owners that all of these primaries agree on. Fails if they disagree, or name a node that is not tracked.
-async fn agreed_owners(
-    primaries: &[Arc<Server>],
-    feeds: &[Arc<OpenConnection>],
-    deadline: Instant,
-) -> Result<Owners, RequestError> {
-    let views = primaries.iter().zip(feeds).map(|(primary, feed)| view(primary, feed, deadline));
-    consensus(&try_join_all(views).await?, |shard| {
-        primaries.iter().any(|primary| primary.connector().endpoint() == Some(&shard.primary))
-    })
+async fn agreed_owners(feeds: &[Feed], deadline: Instant) -> Result<Owners, RequestError> {
+    let views = try_join_all(feeds.iter().map(|feed| view(feed, deadline))).await?;
+    consensus(&views, |shard| feeds.iter().any(|feed| feed.primary.connector().endpoint() == Some(&shard.primary)))
 }
 
-/// The owners according to one node.
-async fn owners_named_by(primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<Owners, RequestError> {
-    Ok(owners(&view(primary, feed, deadline).await?))
-}
-
-async fn view(primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
-    let reply = feed.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?;
-    shards(&reply, primary.connector().endpoint())
+async fn view(Feed { primary, live, .. }: &Feed, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
+    shards(&live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, primary.connector().endpoint())
 }
 
 fn owners(view: &[Shard]) -> Owners {
