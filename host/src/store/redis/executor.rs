@@ -285,7 +285,7 @@ impl Executor {
 
     /// Whether to send a request now. If the server holds it back, it waits here or fails, so that reads go on.
     fn admit(&self, server: &Server, pending: &mut Pending<'_>, begun: Instant) -> bool {
-        let (request, target) = (pending.request, &server.connector().target);
+        let (request, target) = (pending.request, &server.connector.target);
         // The connection for renewals has no reads to hold up.
         if !request.effect().can_be_paused || self.path == Path::Renewals {
             return true;
@@ -314,16 +314,11 @@ impl Executor {
         let refusable = group.iter().all(|pending| pending.request.is_refusable());
         let live = match self.reach(&server, path, effect, begun, refusable.then_some(group.len())).await {
             Ok(live) => live,
-            Err(Unsent::Refused(fault)) => {
-                return group.into_iter().for_each(|pending| pending.answer = Some(Err(pending.first_cause(fault.clone()))));
-            }
-            Err(Unsent::Failed(fault)) => {
-                return group.into_iter().for_each(|pending| self.settle(pending, Err(fault.clone()), &server, None));
-            }
-            Err(Unsent::Late(fault)) => {
-                return group.into_iter().for_each(|pending| match &pending.repeated {
-                    Some(refusal @ RequestError::Answer(_)) => pending.answer = Some(Err(refusal.clone())),
-                    _ => self.settle(pending, Err(fault.clone()), &server, None),
+            Err(unsent) => {
+                return group.into_iter().for_each(|pending| match (&unsent, &pending.repeated) {
+                    (Unsent::Refused(fault), _) => pending.answer = Some(Err(pending.first_cause(fault.clone()))),
+                    (Unsent::Late(_), Some(refusal @ RequestError::Answer(_))) => pending.answer = Some(Err(refusal.clone())),
+                    (Unsent::Failed(fault) | Unsent::Late(fault), _) => self.settle(pending, Err(fault.clone()), &server, None),
                 });
             }
         };

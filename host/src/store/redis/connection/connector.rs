@@ -54,8 +54,7 @@ pub(crate) struct Dialed {
     pub(super) connection: MultiplexedConnection,
     pub(super) socket: Arc<Socket>,
     pub(super) endpoint: Endpoint,
-    pub(super) identity: Identity,
-    pub(super) home: Home,
+    pub(crate) identity: Identity,
 }
 
 /// What one connection is opened for.
@@ -74,8 +73,8 @@ pub(crate) struct Connector {
     /// The server to connect to.
     pub(crate) target: Target,
     expected: Expected,
-    /// The only address of the target's name to use.
-    pinned: Option<SocketAddr>,
+    /// The only address of the target's name to use, if that name has several servers.
+    pub(crate) pinned: Option<SocketAddr>,
     access: Arc<Access>,
 }
 
@@ -189,11 +188,6 @@ impl Connector {
             *reads_replica = true;
         }
         connector
-    }
-
-    /// The address that it keeps to, if its name has several servers.
-    pub(crate) fn pinned(&self) -> Option<SocketAddr> {
-        self.pinned
     }
 
     /// The addresses of its target's name. A Unix socket has none.
@@ -361,15 +355,8 @@ impl Connector {
             Value::ServerError(error) => return Err(RequestError::connecting(sentinel, &error.into())),
             reply => address(&reply).ok_or_else(|| unexpected_reply("an address", &reply))?,
         };
-        let epoch = replies.next().and_then(|reply| PrimaryInfo::read(&reply).ok()).map_or(0, |named| named.epoch());
+        let epoch = replies.next().and_then(|reply| PrimaryInfo::read(&reply).ok()).map_or(0, |named| named.epoch);
         Ok(NamedPrimary { primary, epoch })
-    }
-}
-
-impl Dialed {
-    /// Whom it has reached.
-    pub(crate) fn identity(&self) -> &Identity {
-        &self.identity
     }
 }
 
@@ -463,13 +450,7 @@ impl Access {
         match MultiplexedConnection::new_with_config(&settings, stream, config).await {
             Ok((connection, driver)) => {
                 self.start_driver(driver, socket.clone(), lifetime.is_some());
-                Ok(Dialed {
-                    connection,
-                    socket,
-                    endpoint: endpoint.clone(),
-                    identity: Identity::default(),
-                    home: self.home.clone(),
-                })
+                Ok(Dialed { connection, socket, endpoint: endpoint.clone(), identity: Identity::default() })
             }
             Err(error) => Err(match (&self.tls, socket.tls_failure()) {
                 (Some(tls), Some(why)) => tls.explain(endpoint, why),

@@ -3,6 +3,7 @@
 //! The tool of a cloud can take longer than an attempt to connect may. So a query outlives the attempt, concurrent logins share it,
 //! and its answer is kept for later ones.
 
+use std::mem::DropGuard;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -12,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use super::request_error::RequestError;
 use crate::store::address::{Credentials, CredentialsProvider, Source, decode_password, read_password};
 use crate::store::{home, renewal_thread};
 use crate::util::lock;
@@ -39,16 +41,8 @@ struct State {
     last: Option<(Credentials, Instant)>,
 }
 
-type Answer = Result<Credentials, NoCredentials>;
-
-/// Why there are no credentials.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum NoCredentials {
-    /// Temporary: there may be some soon.
-    Now(String),
-    /// Permanent: their source does not exist.
-    Ever(String),
-}
+/// An error is [`RequestError::Refused`] if the source does not exist, and otherwise temporary.
+type Answer = Result<Credentials, RequestError>;
 
 impl CredentialsSource {
     pub(super) fn new(provider: &CredentialsProvider) -> Arc<Self> {
@@ -99,14 +93,36 @@ impl CredentialsSource {
         state.query = Some((answer.clone(), Instant::now()));
         state.is_query_shared = is_shared;
         drop(state);
-        let query = Query { source: Arc::clone(self), answer };
+        // A query has an answer when it is dropped, also after a panic or with its runtime.
+        let query = DropGuard::new((Arc::clone(self), answer), |(source, answer)| {
+            answer.send_modify(|answer| _ = answer.get_or_insert_with(|| Err(source.no_answer())));
+        });
+        let query = async move {
+            let (source, answer) = &*query;
+            source.run_query(answer).await;
+        };
         if is_shared || renewal_thread::is_current() {
             // The program's function may block.
-            tokio::task::spawn_blocking(move || runtime.block_on(query.run()));
+            tokio::task::spawn_blocking(move || runtime.block_on(query));
         } else {
-            runtime.spawn(query.run());
+            runtime.spawn(query);
         }
         receiver
+    }
+
+    async fn run_query(&self, query: &watch::Sender<Option<Answer>>) {
+        let mut asking = std::pin::pin!(ask(self.kind()));
+        let answer = loop {
+            match timeout(GIVE_UP, asking.as_mut()).await {
+                Ok(answer) => break answer,
+                Err(_) if query.is_closed() => return,
+                Err(_) => {}
+            }
+        };
+        if let Ok(credentials) = &answer {
+            lock(&self.state).last = Some((credentials.clone(), Instant::now()));
+        }
+        query.send_replace(Some(answer));
     }
 
     fn name(&self) -> String {
@@ -119,37 +135,8 @@ impl CredentialsSource {
         }
     }
 
-    fn no_answer(&self) -> NoCredentials {
-        NoCredentials::Now(format!("{} ended without an answer", self.name()))
-    }
-}
-
-/// A query under way. It has an answer when it is dropped, also after a panic or with its runtime.
-struct Query {
-    source: Arc<CredentialsSource>,
-    answer: watch::Sender<Option<Answer>>,
-}
-
-impl Query {
-    async fn run(self) {
-        let mut asking = std::pin::pin!(ask(self.source.kind()));
-        let answer = loop {
-            match timeout(GIVE_UP, asking.as_mut()).await {
-                Ok(answer) => break answer,
-                Err(_) if self.answer.is_closed() => return,
-                Err(_) => {}
-            }
-        };
-        if let Ok(credentials) = &answer {
-            lock(&self.source.state).last = Some((credentials.clone(), Instant::now()));
-        }
-        self.answer.send_replace(Some(answer));
-    }
-}
-
-impl Drop for Query {
-    fn drop(&mut self) {
-        self.answer.send_modify(|answer| _ = answer.get_or_insert_with(|| Err(self.source.no_answer())));
+    fn no_answer(&self) -> RequestError {
+        RequestError::Unreachable(format!("{} ended without an answer", self.name()))
     }
 }
 
@@ -161,28 +148,29 @@ async fn ask(source: &Source) -> Answer {
             // The file may be on a network disk.
             let read = tokio::task::spawn_blocking(move || read(&file)).await.unwrap_or_else(|why| Err(why.to_string()));
             // A program that replaces the file may have removed the old one just now.
-            read.map(Credentials::new).map_err(|why| NoCredentials::Now(format!("the password file {} {why}", path.display())))
+            read.map(Credentials::new)
+                .map_err(|why| RequestError::Unreachable(format!("the password file {} {why}", path.display())))
         }
         Source::Command(words) => {
             let Some((program, arguments)) = words.split_first() else {
-                return Err(NoCredentials::Ever("the password command is empty: give a program".into()));
+                return Err(RequestError::Refused("the password command is empty: give a program".into()));
             };
             let name = program.to_string_lossy();
             let run = tokio::process::Command::new(program).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output();
             let done =
-                run.await.map_err(|why| NoCredentials::Ever(format!("the password command {name:?} cannot be run: {why}")))?;
+                run.await.map_err(|why| RequestError::Refused(format!("the password command {name:?} cannot be run: {why}")))?;
             if !done.status.success() {
                 let said = String::from_utf8_lossy(&done.stderr);
                 let said = said.trim().lines().next_back().unwrap_or("no error message").to_owned();
-                return Err(NoCredentials::Now(format!("the password command {name:?} failed ({}): {said}", done.status)));
+                return Err(RequestError::Unreachable(format!("the password command {name:?} failed ({}): {said}", done.status)));
             }
             match decode_password(&done.stdout).and_then(unless_empty) {
                 Ok(password) => Ok(Credentials::new(password)),
-                Err(why) => Err(NoCredentials::Now(format!("what the password command {name:?} printed {why}"))),
+                Err(why) => Err(RequestError::Unreachable(format!("what the password command {name:?} printed {why}"))),
             }
         }
         Source::Function(function) => {
-            function().await.map_err(|why| NoCredentials::Now(format!("there are no credentials: {why}")))
+            function().await.map_err(|why| RequestError::Unreachable(format!("there are no credentials: {why}")))
         }
     }
 }

@@ -157,14 +157,9 @@ pub(in crate::store::redis) fn has_passed(deadline: Instant) -> bool {
 }
 
 /// Waits until the deadline, and longer by as much as this process was late itself. `None` if the work has not ended by then.
-pub(in crate::store::redis) async fn in_time<F: Future>(deadline: Instant, mut work: Pin<&mut F>) -> Option<F::Output> {
-    let mut allowance = Allowance::until(deadline);
-    loop {
-        match allowance.step(STEP, work.as_mut(), || false).await {
-            Err(_) if !allowance.is_over() => {}
-            done => return done.ok(),
-        }
-    }
+pub(in crate::store::redis) async fn in_time<F: Future>(deadline: Instant, work: Pin<&mut F>) -> Option<F::Output> {
+    // A task without a runtime excuses no time.
+    BackgroundTask::default().in_time(deadline, work).await
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use futures_util::stream::{self, Stream, StreamExt};
 use redis::RedisResult;
 use redis::auth::{BasicAuth, StreamingCredentialsProvider};
 
-use super::credentials::{CredentialsSource, NoCredentials, read};
+use super::credentials::{CredentialsSource, read};
 use super::request_error::RequestError;
 use crate::error::{Error, Invalid};
 use crate::store::address::{Credentials, CredentialsProvider, Login, Source};
@@ -53,8 +53,8 @@ impl Authenticator {
         let Some(source) = &self.source else { return Ok((self.login.clone(), None)) };
         match source.fresh().await {
             Ok(credentials) => Ok(self.login_with(&credentials)),
-            Err(NoCredentials::Now(why)) => Err(RequestError::Unreachable(format!("{to}: {why}"))),
-            Err(NoCredentials::Ever(why)) => Err(RequestError::Refused(format!("{to}: {why}"))),
+            Err(RequestError::Refused(why)) => Err(RequestError::Refused(format!("{to}: {why}"))),
+            Err(why) => Err(RequestError::Unreachable(format!("{to}: {why}"))),
         }
     }
 

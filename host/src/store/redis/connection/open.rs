@@ -102,8 +102,8 @@ struct Wait<'a> {
 
 impl OpenConnection {
     /// A reply may take `timeout`.
-    pub(crate) fn new(dialed: Dialed, number: u64, timeout: Duration) -> Arc<Self> {
-        let Dialed { connection, socket, endpoint, identity, home } = dialed;
+    pub(crate) fn new(dialed: Dialed, number: u64, timeout: Duration, home: Home) -> Arc<Self> {
+        let Dialed { connection, socket, endpoint, identity } = dialed;
         let (opened, used, is_pinged) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false));
         let (examined, silence) = (AtomicU64::new(u64::MAX), watch::Sender::new(None));
         Arc::new(Self {

@@ -78,16 +78,12 @@ impl Stream {
 }
 
 /// Connects to a Unix socket.
-#[cfg(unix)]
+#[cfg_attr(not(unix), allow(clippy::unused_async, unused_variables, reason = "callers are the same on all systems"))]
 pub(super) async fn unix(path: &str) -> io::Result<Stream> {
-    tokio::net::UnixStream::connect(path).await.map(Stream::Unix)
-}
-
-/// Connects to a Unix socket.
-#[cfg(not(unix))]
-#[allow(clippy::unused_async, reason = "callers are the same on all systems")]
-pub(super) async fn unix(_path: &str) -> io::Result<Stream> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "there are no Unix sockets here: use redis://"))
+    cfg_select! {
+        unix => tokio::net::UnixStream::connect(path).await.map(Stream::Unix),
+        _ => Err(io::Error::new(io::ErrorKind::Unsupported, "there are no Unix sockets here: use redis://")),
+    }
 }
 
 /// The addresses of a server, whose name has to be resolved by the deadline. There is at least one.
@@ -109,13 +105,10 @@ pub(super) async fn resolve(endpoint: &Endpoint, deadline: Instant) -> Result<Ve
 
 /// Opens a TCP connection to one address of a server.
 pub(super) async fn tcp(endpoint: &Endpoint, address: SocketAddr) -> Result<TcpStream, RequestError> {
-    connect_tcp(endpoint, address).await.map_err(|why| RequestError::no_tcp(endpoint, &why))
-}
-
-async fn connect_tcp(endpoint: &Endpoint, address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = TcpStream::connect(address).await?;
+    let failed = |why: io::Error| RequestError::no_tcp(endpoint, &why);
+    let socket = TcpStream::connect(address).await.map_err(failed)?;
     // Many callers share the connection, so a small request must not wait for the reply to the previous one.
-    socket.set_nodelay(true)?;
+    socket.set_nodelay(true).map_err(failed)?;
     // Some systems do not support all of it, and the connection works without.
     if let Err(why) = SockRef::from(&socket).set_tcp_keepalive(&sockets::keepalive()) {
         tracing::debug!(%endpoint, %why, "no TCP keepalive");

@@ -30,22 +30,16 @@ pub(super) struct TlsConnector {
     /// Held while the files are read, so that a disk that hangs takes only one thread.
     reading: Arc<tokio::sync::Mutex<()>>,
     server_name: Option<ServerName<'static>>,
-    shows_certificate: bool,
 }
 
 impl TlsConnector {
     /// Reads the certificates. The error continues a sentence about the address.
     pub(super) fn new(settings: &Tls) -> Result<Self, String> {
-        let server_name = match &settings.server_name {
-            Some(name) => Some(
-                certified_name(name)
-                    .map_err(|()| format!("has the server_name {name:?}, which is neither a host name nor an IP address"))?,
-            ),
-            None => None,
-        };
+        let invalid = |name: &str| format!("has the server_name {name:?}, which is neither a host name nor an IP address");
+        let server_name =
+            settings.server_name.as_deref().map(|name| certified_name(name).ok_or_else(|| invalid(name))).transpose()?;
         let config = Arc::new(Mutex::new(client_config(settings)?));
-        let shows_certificate = settings.client.is_some();
-        Ok(Self { settings: settings.clone(), config, reading: Arc::default(), server_name, shows_certificate })
+        Ok(Self { settings: settings.clone(), config, reading: Arc::default(), server_name })
     }
 
     /// Reads the files again, because certificates are replaced while a service runs. The last ones stay if that fails or is slow.
@@ -62,7 +56,7 @@ impl TlsConnector {
             };
             tokio::task::spawn_blocking(read).await
         };
-        if self.settings.roots.is_some() || self.shows_certificate {
+        if self.settings.roots.is_some() || self.settings.client.is_some() {
             let _ = timeout(SLOW_FILES, reload).await;
         }
         lock(&self.config).clone()
@@ -75,13 +69,9 @@ impl TlsConnector {
         address: SocketAddr,
         deadline: Instant,
     ) -> Result<Stream, RequestError> {
-        let name = match &self.server_name {
-            Some(name) => name.clone(),
-            None => certified_name(&endpoint.host).map_err(|()| {
-                RequestError::Unusable(format!(
-                    "{endpoint}: no certificate can be valid for this host name: write server_name=NAME"
-                ))
-            })?,
+        let Some(name) = self.server_name.clone().or_else(|| certified_name(&endpoint.host)) else {
+            let why = "no certificate can be valid for this host name: write server_name=NAME";
+            return Err(RequestError::Unusable(format!("{endpoint}: {why}")));
         };
         let connector = tokio_rustls::TlsConnector::from(self.current_config().await);
         let socket = tcp(endpoint, address).await?;
@@ -102,7 +92,7 @@ impl TlsConnector {
 
     /// The error for a failed handshake, with the remedy. Waiting does not help.
     pub(super) fn explain(&self, endpoint: &Endpoint, why: &TlsError) -> RequestError {
-        let remedy = remedy(why, self.shows_certificate);
+        let remedy = remedy(why, self.settings.client.is_some());
         match why {
             TlsError::AlertReceived(_) => RequestError::Refused(format!("{endpoint} {remedy} ({why})")),
             _ => RequestError::Unusable(format!("{endpoint} {remedy} ({why})")),
@@ -200,8 +190,8 @@ fn remedy(why: &TlsError, shows_certificate: bool) -> String {
 const WANTS_CERTIFICATE: &str = "requires a client certificate: write cert=FILE&key=FILE";
 
 /// The name that a certificate has to be valid for.
-fn certified_name(host: &str) -> Result<ServerName<'static>, ()> {
-    ServerName::try_from(host.trim_end_matches('.').to_owned()).map_err(|_| ())
+fn certified_name(host: &str) -> Option<ServerName<'static>> {
+    ServerName::try_from(host.trim_end_matches('.').to_owned()).ok()
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, String> {

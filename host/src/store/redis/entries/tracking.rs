@@ -110,7 +110,7 @@ impl Inner {
 
     /// One of the servers, for the log.
     fn server(&self) -> String {
-        self.topology.known_primaries().first().map_or_default(|connection| connection.connector().target.to_string())
+        self.topology.known_primaries().first().map_or_default(|connection| connection.connector.target.to_string())
     }
 
     /// Handles a push message.
@@ -258,7 +258,7 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
                 other => return Err(reply_error("a confirmation", &other)),
             }
             if !is_primary(&live, deadline).await? {
-                return Err(RequestError::Unreachable(format!("{} is not a primary", primary.connector().target)));
+                return Err(RequestError::Unreachable(format!("{} is not a primary", primary.connector.target)));
             }
             if let (Some(sentinels), Some(run_id)) = (primary.sentinels(), &live.identity().run_id)
                 && !sentinels.agrees_on(run_id).await
@@ -418,11 +418,11 @@ type Owners = BTreeSet<String>;
 /// The owners that all of these primaries agree on. Fails if they disagree, or name a node that is not tracked.
 async fn agreed_owners(feeds: &[Feed], deadline: Instant) -> Result<Owners, RequestError> {
     let views = try_join_all(feeds.iter().map(|feed| view(feed, deadline))).await?;
-    consensus(&views, |shard| feeds.iter().any(|feed| feed.primary.connector().endpoint() == Some(&shard.primary)))
+    consensus(&views, |shard| feeds.iter().any(|feed| feed.primary.connector.endpoint() == Some(&shard.primary)))
 }
 
 async fn view(Feed { primary, live, .. }: &Feed, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
-    shards(&live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, primary.connector().endpoint())
+    shards(&live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, primary.connector.endpoint())
 }
 
 fn owners(view: &[Shard]) -> Owners {

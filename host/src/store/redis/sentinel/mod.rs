@@ -128,12 +128,12 @@ impl Sentinels {
     async fn says(&self, sentinel: &Arc<Server>, what: impl Fn(&PrimaryInfo) -> bool) -> bool {
         match self.ask(sentinel).await {
             Ok(named) => {
-                let latest = self.latest.fetch_max(named.epoch(), Ordering::SeqCst);
-                named.epoch() >= latest && what(&named)
+                let latest = self.latest.fetch_max(named.epoch, Ordering::SeqCst);
+                named.epoch >= latest && what(&named)
             }
             // A Sentinel that is down or cannot be reached from here must not prevent near caching.
             Err(fault) => {
-                tracing::debug!(sentinel = %sentinel.connector().target, ?fault, "a Sentinel did not report the primary");
+                tracing::debug!(sentinel = %sentinel.connector.target, ?fault, "a Sentinel did not report the primary");
                 false
             }
         }
@@ -168,7 +168,7 @@ impl Name {
         let found = self.connector.for_each_server().await;
         let mut known = lock(&self.sentinels);
         let sentinel = |connector: Connector| {
-            let same = known.iter().find(|sentinel| sentinel.connector().pinned() == connector.pinned()).cloned();
+            let same = known.iter().find(|sentinel| sentinel.connector.pinned == connector.pinned).cloned();
             same.unwrap_or_else(|| Server::new(connector, self.timeout, Authority::None))
         };
         *known = match found {

@@ -14,7 +14,7 @@ use crate::store::redis::connection::request_error::{RequestError, reply_error, 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PrimaryInfo {
     /// Rises with every failover.
-    epoch: u64,
+    pub(crate) epoch: u64,
     /// The run id and address of the primary, as this Sentinel last saw them.
     run_id: String,
     endpoint: Endpoint,
@@ -88,11 +88,6 @@ impl PrimaryInfo {
             replacing: has_flag(field("flags")?, &["failover_in_progress"]),
             sentinels: usize::try_from(number("num-other-sentinels")?).unwrap_or(usize::MAX).saturating_add(1),
         })
-    }
-
-    /// The epoch of the latest failover that this Sentinel knows.
-    pub(crate) fn epoch(&self) -> u64 {
-        self.epoch
     }
 
     /// Whether the server with this run id is the primary and is not being replaced.

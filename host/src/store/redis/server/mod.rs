@@ -32,7 +32,7 @@ use state::{Arrival, Condition, ServerState};
 
 /// A server that an address, the Sentinels or a cluster name.
 pub(crate) struct Server {
-    connector: Connector,
+    pub(crate) connector: Connector,
     /// How long a reply may take.
     timeout: Duration,
     authority: Authority,
@@ -44,7 +44,8 @@ pub(crate) struct Server {
     subscriptions: Connection,
     /// For `WAIT`, which blocks its connection: one for the callers, and one for renewals.
     waits: [Connection; 2],
-    survey: Survey,
+    /// What is known about its replicas.
+    pub(crate) survey: Survey,
     known: Mutex<Known>,
     /// Whether its condition is another than up. Most requests read only this.
     has_trouble: AtomicBool,
@@ -103,19 +104,9 @@ impl Server {
         })
     }
 
-    /// How it is connected to.
-    pub(crate) fn connector(&self) -> &Connector {
-        &self.connector
-    }
-
     /// The Sentinels that name it, if there are any.
     pub(crate) fn sentinels(&self) -> Option<&Arc<Sentinels>> {
         if let Authority::Sentinels(sentinels) = &self.authority { Some(sentinels) } else { None }
-    }
-
-    /// What is known about its replicas.
-    pub(crate) fn survey(&self) -> &Survey {
-        &self.survey
     }
 
     /// The connection for requests, if it is open.
@@ -237,7 +228,8 @@ impl Server {
             (state.begin_attempt(), state.identity().and_then(|identity| identity.peer))
         };
         let listens = purpose.on_push.is_some();
-        let live = OpenConnection::new(self.connector.connect(&Purpose { preferred, ..purpose }).await?, number, self.timeout);
+        let dialed = self.connector.connect(&Purpose { preferred, ..purpose }).await?;
+        let live = OpenConnection::new(dialed, number, self.timeout, self.connector.home().clone());
         let has_primary = self.open_for_callers().is_some_and(|shared| !shared.identity().is_replica);
         let arrival = self.change(|Known { state, connections, .. }| {
             let arrival = state.connected(attempt, live.identity(), has_primary, Instant::now());

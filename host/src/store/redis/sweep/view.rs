@@ -40,7 +40,7 @@ impl View {
         live: &OpenConnection,
         deadline: Instant,
     ) -> Result<Self, RequestError> {
-        let asked = server.connector().endpoint();
+        let asked = server.connector.endpoint();
         match topology {
             Topology::One(_) => Ok(single_server(Role::of(live, deadline).await?)),
             Topology::Many(_) => match live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await? {

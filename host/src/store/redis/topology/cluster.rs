@@ -105,7 +105,7 @@ impl Cluster {
 
     /// Whether the store's address names this node.
     pub(super) fn is_seed(&self, node: &Server) -> bool {
-        node.connector().endpoint().is_some_and(|endpoint| self.0.seeds.contains(endpoint))
+        node.connector.endpoint().is_some_and(|endpoint| self.0.seeds.contains(endpoint))
     }
 
     /// A node that can be asked for the map before there is one.
@@ -230,12 +230,12 @@ impl Cluster {
         let asked = nodes.into_iter().map(async |node| {
             let reply = node.connect(self.1, deadline).await?.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?;
             // A node can be reset and join another cluster while it is connected.
-            let ids = self.0.members.admit(&node.connector().target, &reply).inspect_err(|fault| {
+            let ids = self.0.members.admit(&node.connector.target, &reply).inspect_err(|fault| {
                 if matches!(fault, RequestError::Unreachable(_)) {
                     node.reconnect();
                 }
             })?;
-            Ok((shards(&reply, node.connector().endpoint())?, ids))
+            Ok((shards(&reply, node.connector.endpoint())?, ids))
         });
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut failed = RequestError::Unreachable("no node is known".into());
@@ -282,8 +282,7 @@ impl Cluster {
     async fn named_by_seeds(&self, is_gone: bool) -> Option<NodeIds> {
         let ask_all = async |connector: &Connector| {
             let purpose = Purpose { is_probe: true, ..Purpose::default() };
-            let ask =
-                async |seed: &Endpoint| Some(connector.to(seed.clone()).connect(&purpose).await.ok()?.identity().nodes.clone());
+            let ask = async |seed: &Endpoint| Some(connector.to(seed.clone()).connect(&purpose).await.ok()?.identity.nodes);
             join_all(self.0.seeds.iter().map(ask)).await
         };
         if let Some(own) = ask_all(&self.0.connector).await.into_iter().flatten().next() {
@@ -375,7 +374,7 @@ async fn check_announced_addresses(
 /// The address by which a primary was reached, and the one that it announces to clients.
 async fn announced_address(node: &Server, deadline: Instant) -> Result<(Endpoint, Endpoint), RequestError> {
     let unknown = || RequestError::Unexpected("the node does not report its address".into());
-    let asked = node.connector().endpoint().ok_or_else(unknown)?;
+    let asked = node.connector.endpoint().ok_or_else(unknown)?;
     // A node that has answered has an open connection.
     let live = node.open(Path::Shared).ok_or_else(unknown)?;
     let nodes = lines(&live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await?, "a list of nodes")?;

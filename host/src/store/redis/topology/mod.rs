@@ -87,7 +87,7 @@ impl Topology {
     /// Where the tasks of its store run.
     pub(super) fn home(&self) -> &Home {
         match self {
-            Self::One(primary) => primary.server.connector().home(),
+            Self::One(primary) => primary.server.connector.home(),
             Self::Many(cluster) => cluster.home(),
         }
     }
@@ -159,7 +159,7 @@ impl Topology {
             Self::Many(cluster) => {
                 let redirected = |importing| {
                     let RequestError::Answer(error) = fault else { return None };
-                    let (slot, to) = redirection(error.details()?, server.connector().endpoint())?;
+                    let (slot, to) = redirection(error.details()?, server.connector.endpoint())?;
                     let node = if importing { cluster.importing(&to) } else { cluster.moved(slot, &to) };
                     Some(RetryAction::Ask { to: cluster.redirect(slot, node), importing })
                 };

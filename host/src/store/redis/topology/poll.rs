@@ -95,7 +95,7 @@ impl<'a> Poll<'a> {
 
     /// For an ordinary lock, at any connection to this primary.
     fn at(surveyor: Surveyor, store: &'a str, lock: &'a LockKeys, token: &'a Token, demand: Demand) -> Self {
-        let survey = surveyor.primary.survey();
+        let survey = &surveyor.primary.survey;
         let (changes, state) = (survey.changes(), survey.state());
         let rounds = state.rounds(surveyor.topology.path());
         let first = rounds.begun + 1;
@@ -122,7 +122,7 @@ impl<'a> Poll<'a> {
     }
 
     fn awaits_round(&self) -> bool {
-        let state = self.surveyor.primary.survey().state();
+        let state = self.surveyor.primary.survey.state();
         let rounds = state.rounds(self.surveyor.topology.path());
         rounds.has_task && rounds.ended < self.awaited
     }
@@ -150,7 +150,7 @@ impl<'a> Poll<'a> {
     fn count(&mut self) -> Result<ReplicaAcks, Error> {
         let Some(connection) = self.connection() else { return Ok(ReplicaAcks::Moved) };
         let (primary, path, now) = (Arc::clone(&self.surveyor.primary), self.surveyor.topology.path(), Instant::now());
-        let mut state = primary.survey().state();
+        let mut state = primary.survey.state();
         if !self.demand.is_strict && state.is_alone(&primary, path, connection, now) {
             return Ok(ReplicaAcks::Counted { replicas: 0, holding: 0, most: 0, fresh: true });
         }
@@ -186,7 +186,7 @@ impl<'a> Poll<'a> {
                 state.shortcut.record(true, now);
             }
         } else if now >= self.begun + WARNING && !count.is_unsettled && !std::mem::replace(&mut state.has_warned, true) {
-            let (server, why) = (&primary.connector().target, state.awaited(now));
+            let (server, why) = (&primary.connector.target, state.awaited(now));
             let remedy = "repair or stop them, or set quorum = \"off\" in [lock]";
             tracing::warn!(%server, why, "locks wait, because too few replicas confirm them: {remedy}");
         }
@@ -212,7 +212,7 @@ impl<'a> Poll<'a> {
     }
 
     fn present_set(&self) -> Option<Result<ReplicaSet, RequestError>> {
-        self.surveyor.primary.survey().state().replica_set(&self.surveyor.topology, self.lock)
+        self.surveyor.primary.survey.state().replica_set(&self.surveyor.topology, self.lock)
     }
 
     /// Asks the replicas of a strict lock, and returns their set.
@@ -235,7 +235,7 @@ impl<'a> Poll<'a> {
             self.surveyor.doubt_list(now);
         }
         let needs_nodes = set.is_some_and(|set| set.source.needs_nodes());
-        let state = self.surveyor.primary.survey().state();
+        let state = self.surveyor.primary.survey.state();
         let rounds = state.rounds(self.surveyor.topology.path());
         let is_old = |asked: Instant| now >= asked + REST || doubts && asked < self.begun;
         let is_due = self.statement(rounds, connection).is_none_or(|said| is_old(said.asked))
@@ -249,7 +249,7 @@ impl<'a> Poll<'a> {
     /// Looks for the token on the replicas, unless it is time for a round.
     fn takes_shortcut(&mut self, connection: u64) -> bool {
         let Way::Shortcut { sighting, searches, leads } = &mut self.way else { return false };
-        let (survey, has_missed) = (self.surveyor.primary.survey(), self.acks == 0);
+        let (survey, has_missed) = (&self.surveyor.primary.survey, self.acks == 0);
         // A search that is still open has found the replicas silent, maybe only towards this client.
         let may_search = has_missed && sighting.is_none() && *searches < MOST_SEARCHES;
         *sighting = if may_search { self.surveyor.look_for(self.lock, self.token) } else { None };
@@ -339,7 +339,7 @@ impl ReplicaPoll for Poll<'_> {
 
     fn prepared_at(&self) -> Option<Instant> {
         let (primary, now) = (&self.surveyor.primary, Instant::now());
-        let state = primary.survey().state();
+        let state = primary.survey.state();
         if let Way::Strict(readings, _) = &self.way {
             let is_listing = state
                 .replica_set(&self.surveyor.topology, self.lock)

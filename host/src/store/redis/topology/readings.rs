@@ -157,7 +157,7 @@ impl<'a> Readings<'a> {
             Some(Answer::Replica(server, shown)) => (server, shown.map(State::Answered)),
         };
         let state = state.unwrap_or_else(|fault| {
-            tracing::debug!(lock = self.lock.name(), replica = %server.connector().target, ?fault, "a replica cannot be asked");
+            tracing::debug!(lock = self.lock.name(), replica = %server.connector.target, ?fault, "a replica cannot be asked");
             State::Failed(Instant::now())
         });
         if let Some(reading) = self.replicas.iter_mut().find(|reading| Arc::ptr_eq(&reading.server, &server)) {
@@ -202,7 +202,7 @@ impl<'a> Readings<'a> {
 
     /// Whether the address has led to the primary with this stream.
     pub(super) fn leads_to_primary(&self, address: &Endpoint, stream: &str) -> bool {
-        let reading = self.replicas.iter().find(|reading| reading.server.connector().endpoint() == Some(address));
+        let reading = self.replicas.iter().find(|reading| reading.server.connector.endpoint() == Some(address));
         reading.and_then(Reading::shown).and_then(|shown| shown.replication.as_ref()).is_some_and(|own| own.writes(stream))
     }
 

@@ -35,7 +35,7 @@ impl RedisReplicas {
     /// Keeps a waiter's knowledge of the replicas recent, so that its hand-off needs no question.
     pub(crate) fn while_waiting(&self, lock: &LockKeys) {
         let primary = self.topology.owner(lock.key());
-        if primary.survey().state().rounds(self.topology.path()).said.is_some() {
+        if primary.survey.state().rounds(self.topology.path()).said.is_some() {
             self.accompany(&primary, primary.number(self.topology.path()), false);
         }
     }
@@ -43,7 +43,7 @@ impl RedisReplicas {
     /// Asks the primary for its replicas at the same time as a request, if that is due.
     fn accompany(&self, primary: &Arc<Server>, connection: u64, is_strict: bool) {
         let path = self.topology.path();
-        if primary.survey().state().is_due(primary, path, connection, is_strict, Instant::now()) && primary.open(path).is_some() {
+        if primary.survey.state().is_due(primary, path, connection, is_strict, Instant::now()) && primary.open(path).is_some() {
             self.surveyor(primary).request_round(None, None);
         }
     }
@@ -77,11 +77,11 @@ impl Replicas for RedisReplicas {
         let (primary, path) = (self.topology.owner(lock.key()), self.topology.path());
         primary.number(path) == route.connection
             && self.topology.cluster().is_none_or(|cluster| cluster.redirected_since(lock.key(), route.redirections).is_none())
-            && primary.survey().state().is_alone(&primary, path, route.connection, Instant::now())
+            && primary.survey.state().is_alone(&primary, path, route.connection, Instant::now())
     }
 
     fn awaited(&self, lock: &LockKeys) -> String {
-        self.topology.owner(lock.key()).survey().state().awaited(Instant::now())
+        self.topology.owner(lock.key()).survey.state().awaited(Instant::now())
     }
 
     fn confirmations(&self) -> Reply<'_, Vec<(String, Confirmation)>> {

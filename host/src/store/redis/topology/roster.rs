@@ -319,16 +319,12 @@ impl Member {
     }
 
     fn record_line(&mut self, named: Option<&Follower>, asked: Instant) {
+        let is_acknowledging = |named: &Follower| named.acknowledged > 0 || self.hides_offset;
         let link = match named {
             None => Link::Absent,
             Some(named) if !named.is_online => Link::Copying,
-            Some(named) if named.acknowledged > 0 || self.hides_offset => {
-                if named.hangs {
-                    Link::Hanging
-                } else {
-                    Link::Following
-                }
-            }
+            Some(named) if is_acknowledging(named) && named.hangs => Link::Hanging,
+            Some(named) if is_acknowledging(named) => Link::Following,
             Some(_) if self.link == Link::Copying => Link::Copying,
             Some(_) => Link::Joining,
         };

@@ -80,7 +80,7 @@ impl Sighting {
 impl Surveyor {
     /// Adds a lock to the next search. `None` if there is no shortcut at the moment.
     pub(super) fn look_for(&self, lock: &LockKeys, token: &Token) -> Option<Sighting> {
-        let mut state = self.primary.survey().state();
+        let mut state = self.primary.survey.state();
         let Some(shown) = state.shortcut.shown.upgrade() else {
             let replicas = self.open_replicas(lock, &mut state);
             state.shortcut.is_usual = replicas.is_ok();
@@ -129,7 +129,7 @@ impl Surveyor {
         // The other callers that are ready join this search.
         yield_now().await;
         let locks = {
-            let shortcut = &mut self.primary.survey().state().shortcut;
+            let shortcut = &mut self.primary.survey.state().shortcut;
             shortcut.shown = Weak::new();
             std::mem::take(&mut shortcut.unsent)
         };

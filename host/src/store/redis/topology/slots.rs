@@ -223,8 +223,8 @@ impl SlotMap {
     /// Whether a node that a request was redirected to at `last` may still be importing slots. One that is a replica by now, or
     /// whose connection is lost, is not.
     fn may_import(&self, server: &Arc<Server>, last: Instant, now: Instant) -> bool {
-        let endpoint = server.connector().endpoint();
-        let is_replica = || self.replicas().iter().any(|replica| replica.connector().endpoint() == endpoint);
+        let endpoint = server.connector.endpoint();
+        let is_replica = || self.replicas().iter().any(|replica| replica.connector.endpoint() == endpoint);
         now.saturating_duration_since(last) < IMPORTED
             && [Path::Shared, Path::Locks, Path::Renewals].iter().any(|path| server.open(*path).is_some())
             && !is_replica()

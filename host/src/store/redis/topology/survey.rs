@@ -259,10 +259,6 @@ impl State {
 }
 
 impl Surveyor {
-    fn survey(&self) -> &Survey {
-        self.primary.survey()
-    }
-
     /// Asks for a round that begins after this call, and returns its number. It waits for as many replicas as `demand` needs.
     pub(super) fn request_round(&self, demand: Option<Demand>, lock: Option<&LockKeys>) -> u64 {
         self.request(|wanted, in_service| {
@@ -281,14 +277,14 @@ impl Surveyor {
     /// Asks the cluster or the Sentinels for the replicas sooner than that is due.
     pub(super) fn doubt_list(&self, now: Instant) {
         match &self.topology {
-            Topology::One(_) => self.ask_sentinels_after(DOUBTING, true, &mut self.survey().state(), now),
+            Topology::One(_) => self.ask_sentinels_after(DOUBTING, true, &mut self.primary.survey.state(), now),
             Topology::Many(cluster) => cluster.request_refresh(),
         }
     }
 
     /// Finds out how the replicas confirm ordinary locks. `None` if the primary does not say in time.
     pub(super) async fn confirmation(&self) -> Option<Confirmation> {
-        let (survey, mut changes, path) = (self.survey(), self.survey().changes(), self.topology.path());
+        let (survey, mut changes, path) = (&self.primary.survey, self.primary.survey.changes(), self.topology.path());
         let settled = async {
             // The first round finds the replicas, and the second tries `WAIT`.
             for attempt in 1.. {
@@ -306,7 +302,7 @@ impl Surveyor {
 
     /// `want` also gets the number of replicas in service.
     fn request(&self, want: impl FnOnce(&mut Wanted, usize)) -> u64 {
-        let (path, mut state) = (self.topology.path(), self.survey().state());
+        let (path, mut state) = (self.topology.path(), self.primary.survey.state());
         let in_service = state.count(&self.primary, Instant::now()).in_service;
         let rounds = state.rounds_mut(path);
         want(rounds.wanted.get_or_insert_default(), in_service);
@@ -325,11 +321,11 @@ impl Surveyor {
     /// Performs rounds for as long as they are wanted. The task is dropped if its home moves or ends; then callers ask again.
     fn perform_rounds(self) -> impl Future<Output = ()> {
         let surveyor = DropGuard::new(self, |surveyor| {
-            let mut state = surveyor.survey().state();
+            let mut state = surveyor.primary.survey.state();
             let rounds = state.rounds_mut(surveyor.topology.path());
             (rounds.has_task, rounds.is_opening) = (false, false);
             drop(state);
-            surveyor.survey().changed.send_replace(());
+            surveyor.primary.survey.changed.send_replace(());
         });
         async move {
             loop {
@@ -347,7 +343,7 @@ impl Surveyor {
     async fn round(&self) -> bool {
         let (path, asked) = (self.topology.path(), Instant::now());
         let (round, wanted, waits) = {
-            let mut state = self.survey().state();
+            let mut state = self.primary.survey.state();
             let (is_whole, can_wait) = (state.roster.is_whole(), state.can_wait(asked));
             let rounds = state.rounds_mut(path);
             let Some(mut wanted) = rounds.wanted.take() else {
@@ -365,7 +361,7 @@ impl Surveyor {
             (round, wanted, waits)
         };
         let answered = self.ask_primary(&wanted, waits, asked + self.timeout).await;
-        let mut state = self.survey().state();
+        let mut state = self.primary.survey.state();
         let rounds = state.rounds_mut(path);
         (rounds.ended, rounds.is_opening) = (round, false);
         let acks = answered.as_ref().ok().and_then(|(_, outcome)| outcome.acks);
@@ -374,10 +370,10 @@ impl Surveyor {
         }
         match answered {
             Ok((live, outcome)) => self.record(&mut state, &live, outcome, round, asked),
-            Err(fault) => tracing::debug!(server = %self.primary.connector().target, ?fault, "no report on replication"),
+            Err(fault) => tracing::debug!(server = %self.primary.connector.target, ?fault, "no report on replication"),
         }
         drop(state);
-        self.survey().changed.send_replace(());
+        self.primary.survey.changed.send_replace(());
         true
     }
 
@@ -442,7 +438,7 @@ impl Surveyor {
             return Some(own);
         }
         let is_first = {
-            let mut state = self.survey().state();
+            let mut state = self.primary.survey.state();
             let rounds = state.rounds_mut(path);
             rounds.is_opening = !rounds.is_impaired;
             rounds.is_opening
@@ -497,7 +493,7 @@ impl Surveyor {
         if let Topology::Many(cluster) = &self.topology
             && let Some((replicas, listed_at)) = cluster.replicas_of(&self.primary)
         {
-            state.roster.record_list(&replicas.iter().filter_map(|replica| replica.connector().endpoint()), listed_at);
+            state.roster.record_list(&replicas.iter().filter_map(|replica| replica.connector.endpoint()), listed_at);
             if !state.roster.is_whole() && asked > listed_at + DUE {
                 cluster.request_refresh();
             }
@@ -511,7 +507,7 @@ impl Surveyor {
     }
 
     fn replica_at(&self, address: &Endpoint, known: &mut HashMap<Endpoint, Arc<Server>>) -> Arc<Server> {
-        let new = || Server::new(self.primary.connector().to(address.clone()), self.timeout, Authority::None);
+        let new = || Server::new(self.primary.connector.to(address.clone()), self.timeout, Authority::None);
         known.entry(address.clone()).or_insert_with(new).clone()
     }
 
@@ -519,7 +515,7 @@ impl Surveyor {
         if let Some(confirmation) = state.confirmation(self.topology.path(), now)
             && state.confirmation.replace(confirmation) != Some(confirmation)
         {
-            metrics::confirmation(&self.primary.connector().target, confirmation);
+            metrics::confirmation(&self.primary.connector.target, confirmation);
         }
     }
 
@@ -561,11 +557,11 @@ impl Surveyor {
             answer => answer,
         };
         let shown = answer.map_or_else(|fault| shown_by(&fault), |own| Shown::of(&own, &stream));
-        let (mut state, now) = (self.survey().state(), Instant::now());
+        let (mut state, now) = (self.primary.survey.state(), Instant::now());
         state.roster.record_answer(&address, shown, asked, now);
         self.report_confirmation(&mut state, now);
         drop(state);
-        self.survey().changed.send_replace(());
+        self.primary.survey.changed.send_replace(());
     }
 
     async fn ask_sentinels(self, is_doubted: bool, asked: Instant) {
@@ -573,7 +569,7 @@ impl Surveyor {
             Some((sentinels, live)) => Some((sentinels, sentinels.reports().await, live)),
             None => None,
         };
-        let (mut state, mut is_replaced) = (self.survey().state(), false);
+        let (mut state, mut is_replaced) = (self.primary.survey.state(), false);
         state.sentinels.is_asked = false;
         if let Some((sentinels, reports, live)) = answer.filter(|(.., live)| !live.is_closed()) {
             let backing = reports.as_ref().ok().and_then(|reports| sentinels.backing(reports, &live));
@@ -594,7 +590,7 @@ impl Surveyor {
             // The next connection may lead to the new primary.
             self.primary.reconnect();
         }
-        self.survey().changed.send_replace(());
+        self.primary.survey.changed.send_replace(());
     }
 }
 
