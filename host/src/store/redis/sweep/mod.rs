@@ -10,7 +10,7 @@ use redis::Value;
 use tokio::time::{Instant, sleep};
 
 use super::connection::OpenConnection;
-use super::connection::request_error::{RequestError, reply_error, utf8};
+use super::connection::request_error::{RequestError, reply_error};
 use super::executor::Executor;
 use super::proxy;
 use super::server::Server;
@@ -169,7 +169,7 @@ impl Sweep<'_> {
             let Some(cursor) = next else { break };
             let mut scan = redis::cmd("SCAN");
             scan.arg(cursor).arg("MATCH").arg(self.pattern).arg("COUNT").arg(BATCH);
-            let (cursor, mut keys) = page(&live.send(&scan, self.executor.deadline()).await?)?;
+            let (cursor, mut keys) = page(live.send(&scan, self.executor.deadline()).await?)?;
             next = (cursor != b"0").then_some(cursor);
             *lock(&self.step) = Some(Instant::now());
             if *slots != SlotSet::ALL {
@@ -239,14 +239,15 @@ impl RetryBudget {
 const BATCH: u32 = 500;
 
 /// One page of a scan: the next cursor, and the keys.
-fn page(reply: &Value) -> Result<(Vec<u8>, Vec<String>), RequestError> {
-    match reply {
-        Value::Array(parts) if let [Value::BulkString(next), Value::Array(keys)] = parts.as_slice() => {
-            // Keys of this crate are always text.
-            Ok((next.clone(), keys.iter().filter_map(utf8).map(str::to_owned).collect()))
-        }
-        other => Err(reply_error("a page of keys", other)),
+fn page(mut reply: Value) -> Result<(Vec<u8>, Vec<String>), RequestError> {
+    if let Value::Array(parts) = &mut reply
+        && let [Value::BulkString(next), Value::Array(keys)] = parts.as_mut_slice()
+    {
+        // Keys of this crate are always text.
+        let text = |key| if let Value::BulkString(key) = key { String::from_utf8(key).ok() } else { None };
+        return Ok((std::mem::take(next), keys.drain(..).filter_map(text).collect()));
     }
+    Err(reply_error("a page of keys", &reply))
 }
 
 /// A pattern that matches only this text.
