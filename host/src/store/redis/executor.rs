@@ -105,12 +105,11 @@ impl Executor {
     /// Fails if requests for this key would fail at once because the server is known to be down. Without a key, it checks a server
     /// that has all keys.
     pub(super) fn is_there(&self, key: Option<&str>) -> Result<(), RequestError> {
-        let key = match (&self.topology, key) {
-            // Another node may take over soon, or may have done so.
-            (Topology::Many(_), None) => return Ok(()),
-            (_, key) => key.unwrap_or_default(),
-        };
-        self.topology.owner(key).refusal(Instant::now(), 1).map_or(Ok(()), Err)
+        // Another node may take over soon, or may have done so.
+        if key.is_none() && self.topology.cluster().is_some() {
+            return Ok(());
+        }
+        self.topology.owner(key.unwrap_or_default()).refusal(Instant::now(), 1).map_or(Ok(()), Err)
     }
 
     /// The servers.
@@ -147,7 +146,7 @@ impl Executor {
             let first = match live {
                 Some(live) => {
                     // The module `backlog` says why these waits are unconstrained.
-                    let reply = unconstrained(live.ask(&*owner, &request.command(), effect)).await;
+                    let reply = unconstrained(live.ask(&owner, &request.command(), effect)).await;
                     if reply.as_ref().is_ok_and(|reply| !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(reply)) {
                         return reply;
                     }
@@ -230,7 +229,8 @@ impl Executor {
     /// The connection that a request takes.
     fn path_of(&self, request: &Request<'_>, server: &Server) -> Path {
         // A write that its caller has abandoned may belong to the hold, so the next holder has to see it.
-        let follows_write = || request.releases() && server.open(Path::Shared).is_some_and(|live| live.has_abandoned_write());
+        let follows_write =
+            || request.releases() && server.open(Path::Shared).is_some_and(|live| live.socket.has_abandoned_write());
         if self.path == Path::Renewals && request.releases() {
             return if server.drives_abandoned_entry_write() { Path::Shared } else { Path::Renewals };
         }
@@ -270,7 +270,7 @@ impl Executor {
             }
             let mut groups: Vec<(Arc<Server>, Vec<&mut Pending<'_>>)> = Vec::new();
             for pending in pending.iter_mut().filter(|pending| pending.answer.is_none() && pending.last.is_none()) {
-                let server = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).clone());
+                let server = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).into_owned());
                 if !self.admit(&server, pending, begun) {
                     continue;
                 }
@@ -285,7 +285,7 @@ impl Executor {
 
     /// Whether to send a request now. If the server holds it back, it waits here or fails, so that reads go on.
     fn admit(&self, server: &Server, pending: &mut Pending<'_>, begun: Instant) -> bool {
-        let (request, target) = (pending.request, &server.connector().target);
+        let (request, target) = (pending.request, &server.connector.target);
         // The connection for renewals has no reads to hold up.
         if !request.effect().can_be_paused || self.path == Path::Renewals {
             return true;
@@ -314,16 +314,11 @@ impl Executor {
         let refusable = group.iter().all(|pending| pending.request.is_refusable());
         let live = match self.reach(&server, path, effect, begun, refusable.then_some(group.len())).await {
             Ok(live) => live,
-            Err(Unsent::Refused(fault)) => {
-                return group.into_iter().for_each(|pending| pending.answer = Some(Err(pending.first_cause(fault.clone()))));
-            }
-            Err(Unsent::Failed(fault)) => {
-                return group.into_iter().for_each(|pending| self.settle(pending, Err(fault.clone()), &server, None));
-            }
-            Err(Unsent::Late(fault)) => {
-                return group.into_iter().for_each(|pending| match &pending.repeated {
-                    Some(refusal @ RequestError::Answer(_)) => pending.answer = Some(Err(refusal.clone())),
-                    _ => self.settle(pending, Err(fault.clone()), &server, None),
+            Err(unsent) => {
+                return group.into_iter().for_each(|pending| match (&unsent, &pending.repeated) {
+                    (Unsent::Refused(fault), _) => pending.answer = Some(Err(pending.first_cause(fault.clone()))),
+                    (Unsent::Late(_), Some(refusal @ RequestError::Answer(_))) => pending.answer = Some(Err(refusal.clone())),
+                    (Unsent::Failed(fault) | Unsent::Late(fault), _) => self.settle(pending, Err(fault.clone()), &server, None),
                 });
             }
         };
@@ -475,21 +470,17 @@ impl Executor {
                 pending.has_moved.get_or_insert_with(Instant::now);
                 pending.repeated.get_or_insert(fault);
             }
-            RetryAction::Ask(to) if pending.redirections < REDIRECTIONS => {
+            RetryAction::Ask { to, importing } if pending.redirections < REDIRECTIONS => {
                 pending.redirections += 1;
                 pending.to = Some(to);
-            }
-            RetryAction::AskOnce(to) if pending.redirections < REDIRECTIONS => {
-                pending.redirections += 1;
-                pending.to = Some(to);
-                pending.asking = true;
+                pending.asking = importing;
             }
             RetryAction::Wait if fault.code() == "TRYAGAIN" && pending.request.has_steps() => pending.answer = Some(Err(fault)),
             // Requests for entries do not all wait for a state that lasts.
             RetryAction::Endure if !server.waits() && pending.request.is_refusable() => {
                 pending.answer = Some(Err(fault));
             }
-            RetryAction::Ask(_) | RetryAction::AskOnce(_) | RetryAction::Wait | RetryAction::Endure => {
+            RetryAction::Ask { .. } | RetryAction::Wait | RetryAction::Endure => {
                 pending.redirections = 0;
                 pending.last = Some(pending.first_cause(fault));
             }

@@ -6,8 +6,9 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use redis::{PushInfo, PushKind, Value};
@@ -15,8 +16,8 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::connection::request_error::{RequestError, integer, unexpected_reply};
-use super::connection::{ClosedFlag, OpenConnection, PushHandler};
+use super::connection::request_error::{RequestError, integer, reply_error, utf8};
+use super::connection::{OpenConnection, PushHandler, Socket};
 use super::executor::Executor;
 use super::locks::messages;
 use super::scripts::request::Request;
@@ -24,6 +25,7 @@ use super::server::Server;
 use super::topology::{RetryAction, Topology};
 use crate::store::{Notification, Watch};
 use crate::telemetry::fallback::Fallback;
+use crate::util::lock;
 use crate::util::migrating_task::{self, MigratingTask};
 
 /// How long a subscription outlives its last watch. A waiter that takes turns with others is back before that, and need not
@@ -83,7 +85,10 @@ impl Subscriptions {
     pub(super) async fn watch(&self, channel: &str) -> Result<Watch, RequestError> {
         // Notifications count from before the confirmation, so that none is missed in between.
         let (topic, notifications) = self.topic(channel);
-        let watching = Watching { subscriptions: self.clone(), topic: topic.clone() };
+        let watching = DropGuard::new((self.clone(), topic.clone()), |(subscriptions, topic)| {
+            let _all = lock(&subscriptions.0.topics);
+            topic.watches.send_modify(|watches| *watches = watches.saturating_sub(1));
+        });
         let mut state = topic.state.subscribe();
         if matches!(*state.borrow_and_update(), State::Failed(_)) {
             // The last attempt failed; the next one may not.
@@ -110,7 +115,7 @@ impl Subscriptions {
         let reply = self.0.executor.call(&Request::Publish(channel, STEP_BACK, self.0.topology.publish())).await?;
         let subscribers = usize::try_from(integer(&reply)?).unwrap_or(0);
         // The server counts this process once, with any number of watches.
-        let own_watches = self.0.topics().get(channel).map(|topic| *topic.watches.borrow());
+        let own_watches = lock(&self.0.topics).get(channel).map(|topic| *topic.watches.borrow());
         Ok(own_watches.map_or(subscribers, |watches| subscribers.saturating_sub(1).saturating_add(watches)))
     }
 
@@ -118,7 +123,7 @@ impl Subscriptions {
         let runtime = self.0.topology.home().runtime();
         let mut starts = false;
         let (topic, notifications) = {
-            let mut topics = self.0.topics();
+            let mut topics = lock(&self.0.topics);
             let topic = topics.entry(channel.to_owned()).or_insert_with(|| {
                 starts = true;
                 Arc::new(Topic::new(channel))
@@ -141,13 +146,12 @@ impl Subscriptions {
         };
         let mut last = None;
         for _ in 0..REDIRECTIONS {
-            let server = Arc::clone(&self.0.topology.owner(channel));
+            let server = self.0.topology.owner(channel).into_owned();
             let attempt = async {
                 let live = server.connect_subscriptions(self.push_handler(), deadline).await?;
                 match live.send(redis::cmd(commands.0).arg(channel), deadline).await? {
                     Value::Push { .. } => Ok(live),
-                    Value::ServerError(error) => Err(RequestError::Answer(error)),
-                    other => Err(unexpected_reply("a confirmation", &other)),
+                    other => Err(reply_error("a confirmation", &other)),
                 }
             };
             match attempt.await {
@@ -159,7 +163,7 @@ impl Subscriptions {
                 // The connection was about to end, for example with its runtime. That says nothing about the server.
                 Err(fault @ RequestError::Lost(_)) if !matches!(last, Some(RequestError::Lost(_))) => last = Some(fault),
                 Err(fault) => match self.0.topology.advice(&fault, &server) {
-                    RetryAction::Ask(_) => last = Some(fault),
+                    RetryAction::Ask { importing: false, .. } => last = Some(fault),
                     _ => return Err(fault),
                 },
             }
@@ -176,7 +180,7 @@ impl Subscriptions {
 
     fn push_handler(&self) -> PushHandler {
         let subscriptions = Arc::downgrade(&self.0);
-        Arc::new(move |push, closed| on_push(&subscriptions, push, closed))
+        Arc::new(move |push, socket| on_push(&subscriptions, push, socket))
     }
 }
 
@@ -212,12 +216,6 @@ impl Subscription {
     }
 }
 
-impl Inner {
-    fn topics(&self) -> MutexGuard<'_, HashMap<String, Arc<Topic>>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Topic {
     fn new(channel: &str) -> Self {
         let (watches, state) = (watch::Sender::new(0), watch::Sender::new(State::Subscribing));
@@ -227,7 +225,7 @@ impl Topic {
 
     fn listen(&self) -> mpsc::UnboundedReceiver<Notification> {
         let (notifications, heard) = mpsc::unbounded_channel();
-        let mut listeners = self.listeners();
+        let mut listeners = lock(&self.listeners);
         // A channel can be watched for weeks without a message.
         listeners.retain(|listener| !listener.is_closed());
         listeners.push(notifications);
@@ -241,13 +239,9 @@ impl Topic {
         }
     }
 
-    fn listeners(&self) -> MutexGuard<'_, Vec<Listener>> {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notifies all watchers, and drops those that have gone.
     fn notify(&self, event: &Notification) {
-        self.listeners().retain(|listener| listener.send(event.clone()).is_ok());
+        lock(&self.listeners).retain(|listener| listener.send(event.clone()).is_ok());
     }
 
     /// Returns when nobody has watched for a while.
@@ -260,19 +254,6 @@ impl Topic {
                 return;
             }
         }
-    }
-}
-
-/// One watch of a channel, until it is dropped.
-struct Watching {
-    subscriptions: Subscriptions,
-    topic: Arc<Topic>,
-}
-
-impl Drop for Watching {
-    fn drop(&mut self) {
-        let _all = self.subscriptions.0.topics();
-        self.topic.watches.send_modify(|watches| *watches = watches.saturating_sub(1));
     }
 }
 
@@ -294,13 +275,13 @@ impl MigratingTask for SubscriptionTask {
 
     fn another(&self, ended: &[Id]) -> Option<Handle> {
         // Locked throughout, so that no new watcher finds a channel that has lost its task.
-        let mut topics = self.subscriptions.0.topics();
+        let mut topics = lock(&self.subscriptions.0.topics);
         let another = self.subscriptions.0.topology.home().present().filter(|home| !ended.contains(&home.id()));
         if another.is_none() {
             topics.remove(&self.topic.channel);
             self.topic.state.send_replace(State::Failed(RequestError::Unreachable("the runtime that listened has ended".into())));
             // A watch may be used in another runtime than the one where it began. This ends it.
-            self.topic.listeners().clear();
+            lock(&self.topic.listeners).clear();
         }
         another
     }
@@ -311,7 +292,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
     let mut pause = PAUSES.0;
     loop {
         {
-            let mut topics = subscriptions.0.topics();
+            let mut topics = lock(&subscriptions.0.topics);
             if *topic.watches.borrow() == 0 {
                 topics.remove(&topic.channel);
                 return;
@@ -359,11 +340,10 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
 }
 
 /// Handles a push message of a subscribed connection.
-fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
+fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, socket: &Socket) {
     let Some(subscriptions) = subscriptions.upgrade() else { return };
-    let Some(Value::BulkString(channel)) = push.data.first() else { return };
-    let Ok(channel) = std::str::from_utf8(channel) else { return };
-    let topic = subscriptions.topics().get(channel).cloned();
+    let Some(channel) = push.data.first().and_then(utf8) else { return };
+    let topic = lock(&subscriptions.topics).get(channel).cloned();
     let Some(topic) = topic else { return };
     let is_step_back = matches!(push.data.get(1), Some(Value::BulkString(message)) if message == STEP_BACK.as_bytes());
     match push.kind {
@@ -378,7 +358,7 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
         }
         // This was not requested, so the channel's slot has moved. The driver may have taken the message for the reply to another
         // request, so the connection cannot be used any longer.
-        PushKind::Unsubscribe | PushKind::SUnsubscribe if matches!(*topic.state.borrow(), State::Subscribed) => closed.close(),
+        PushKind::Unsubscribe | PushKind::SUnsubscribe if matches!(*topic.state.borrow(), State::Subscribed) => socket.close(),
         _ => {}
     }
 }

@@ -8,11 +8,12 @@
 //! One task can have thousands of callers, as with `join_all`, and must not look like that. Once tokio's budget for a task is spent,
 //! the task polls all its callers in vain, again and again. So the waits for a turn and for a reply are outside of that budget.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{
     AtomicBool, AtomicU64, AtomicUsize,
     Ordering::{Relaxed, SeqCst},
 };
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -21,6 +22,7 @@ use tokio::task::unconstrained;
 use tokio::time::sleep;
 
 use crate::store::home::Home;
+use crate::util::lock;
 
 /// How many requests of a lane are on their way at most.
 const TURNS: u32 = 1024;
@@ -79,13 +81,6 @@ pub(crate) trait Barrier: Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync +
 
 impl<T: Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static> Barrier for T {}
 
-/// A caller that waits for a turn.
-struct Waiter<'a>(&'a Shared);
-
-/// Resets turns that have stalled. It is one task, because a timer for each of thousands of waiters would itself keep the runtime from
-/// reading replies.
-struct Watchdog(Option<Arc<Shared>>);
-
 impl Backlog {
     pub(crate) fn new(home: Home) -> Self {
         let (waiters, moves, is_watched, round) = Default::default();
@@ -109,12 +104,13 @@ impl Backlog {
     /// Waits for a turn.
     pub(crate) async fn turn(&self, requests: usize, barrier: impl Barrier) -> Turn<'_> {
         self.1.enter();
-        let _waiter = Waiter::join(&self.0);
+        self.0.waiters.fetch_add(1, SeqCst);
+        let _waiter = DropGuard::new(&self.0.waiters, |waiters| _ = waiters.fetch_sub(1, SeqCst));
         loop {
             // In this order, so that a watchdog which ends in between wakes this caller.
             let turns = self.0.turns();
             if !self.0.is_watched.swap(true, SeqCst) {
-                self.1.spawn_on(Watchdog(Some(Arc::clone(&self.0))).run(barrier.clone()), &self.1.runtime());
+                self.1.spawn_on(watchdog(Arc::clone(&self.0), barrier.clone()), &self.1.runtime());
             }
             let permit = unconstrained(turns.acquire_many_owned(turns_of(requests))).await;
             self.0.moves.fetch_add(1, Relaxed);
@@ -131,7 +127,7 @@ impl Drop for Turn<'_> {
             self.backlog.moves.fetch_add(1, Relaxed);
         }
         if let Some(number) = self.round
-            && let mut round = self.backlog.round()
+            && let mut round = lock(&self.backlog.round)
             && round.number == number
         {
             round.in_use -= self.permit.num_permits();
@@ -153,13 +149,9 @@ impl Shared {
         Arc::clone(&self.turns.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn round(&self) -> MutexGuard<'_, Round> {
-        self.round.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn begin(&self, permit: OwnedSemaphorePermit) -> Turn<'_> {
         let round = self.is_watched.load(Relaxed).then(|| {
-            let mut round = self.round();
+            let mut round = lock(&self.round);
             round.in_use += permit.num_permits();
             round.most_in_use = round.most_in_use.max(round.in_use);
             round.number
@@ -169,14 +161,14 @@ impl Shared {
 
     /// Begins a round, and returns the moves so far.
     fn begin_round(&self) -> u64 {
-        let mut round = self.round();
+        let mut round = lock(&self.round);
         *round = Round { number: round.number + 1, ..Round::default() };
         self.moves.load(Relaxed)
     }
 
     /// Whether nothing has moved in this round, or callers wait while less than half of the turns go round.
     fn has_stalled(&self, moves_before: u64) -> bool {
-        let round = self.round();
+        let round = lock(&self.round);
         self.moves.load(Relaxed) == moves_before
             || round.has_ended && round.most_in_use < TURNS as usize / 2 && self.waiters.load(SeqCst) > 0
     }
@@ -188,22 +180,15 @@ impl Shared {
     }
 }
 
-impl<'a> Waiter<'a> {
-    fn join(backlog: &'a Shared) -> Self {
-        backlog.waiters.fetch_add(1, SeqCst);
-        Self(backlog)
-    }
-}
-
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        self.0.waiters.fetch_sub(1, SeqCst);
-    }
-}
-
-impl Watchdog {
-    async fn run(mut self, barrier: impl Barrier) {
-        let Some(backlog) = self.0.clone() else { return };
+/// Resets turns that have stalled. It is one task, because a timer for each of thousands of waiters would itself keep the runtime from
+/// reading replies.
+fn watchdog(backlog: Arc<Shared>, barrier: impl Barrier) -> impl Future<Output = ()> {
+    // The turns have stalled, or its home has moved or ended. A waiter that has to wait again starts another one.
+    let backlog = DropGuard::new(backlog, |backlog| {
+        backlog.is_watched.store(false, SeqCst);
+        backlog.start_anew();
+    });
+    async move {
         loop {
             let moves = backlog.begin_round();
             sleep(STALL).await;
@@ -211,7 +196,7 @@ impl Watchdog {
                 backlog.is_watched.store(false, SeqCst);
                 // A caller that has just come may rely on this task.
                 if backlog.waiters.load(SeqCst) == 0 || backlog.is_watched.swap(true, SeqCst) {
-                    self.0 = None;
+                    DropGuard::dismiss(backlog);
                     return;
                 }
             } else if backlog.has_stalled(moves) {
@@ -221,16 +206,6 @@ impl Watchdog {
                     return;
                 }
             }
-        }
-    }
-}
-
-impl Drop for Watchdog {
-    /// The turns have stalled, or its home has moved or ended. A waiter that has to wait again starts another one.
-    fn drop(&mut self) {
-        if let Some(backlog) = &self.0 {
-            backlog.is_watched.store(false, SeqCst);
-            backlog.start_anew();
         }
     }
 }

@@ -6,19 +6,20 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use redis::RedisResult;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 
 use super::Effect;
 use super::deadline::BackgroundTask;
 use super::elements::Elements;
 use super::stream::{Stream, Transport};
+use crate::util::lock;
 
 /// How many bytes the driver reads before their callers run, and it sends their next requests. If it read all replies first, the
 /// server would be idle while the callers work, and they while it does.
@@ -26,7 +27,7 @@ const READ_SHARE: usize = 16 * 1024;
 
 /// A socket and its state.
 #[derive(Default)]
-pub(super) struct Socket {
+pub(crate) struct Socket {
     pub(super) driver: BackgroundTask,
     /// Shared, so that a reset takes effect at once, whenever the driver runs next.
     stream: Mutex<Option<Stream>>,
@@ -45,6 +46,8 @@ pub(super) struct Socket {
     unrepeatable: AtomicUsize,
     /// Whether new requests take another connection.
     retired: AtomicBool,
+    /// Set when the connection can no longer be used.
+    pub(super) closed: SetOnce<()>,
     /// Whether the driver has ended. It drops its stream before its queue of requests.
     driver_ended: AtomicBool,
     /// How many more bytes the driver reads before other tasks run.
@@ -82,7 +85,7 @@ impl Socket {
     /// Prepares it for a driver on the current runtime, and returns whether that is a new one.
     pub(super) fn move_here(&self) -> bool {
         let moves = self.driver.move_here();
-        if moves && self.stream().as_mut().is_none_or(|stream| stream.move_here().is_err()) {
+        if moves && lock(&self.stream).as_mut().is_none_or(|stream| stream.move_here().is_err()) {
             self.reset();
         }
         moves
@@ -132,8 +135,14 @@ impl Socket {
         self.unrepeatable.load(Ordering::Relaxed) > 0
     }
 
+    /// Marks the connection as closed. The socket is retired first, before any request takes another connection.
+    pub(crate) fn close(&self) {
+        self.retire();
+        let _ = self.closed.set(());
+    }
+
     /// Records that new requests take another connection.
-    pub(super) fn retire(&self) {
+    fn retire(&self) {
         self.retired.store(true, Ordering::SeqCst);
         if self.has_abandoned_write() {
             self.reset();
@@ -141,17 +150,18 @@ impl Socket {
     }
 
     /// Whether the server may still run a write that nobody waits for.
-    pub(super) fn has_abandoned_write(&self) -> bool {
+    pub(crate) fn has_abandoned_write(&self) -> bool {
         self.abandoned.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst)
     }
 
-    pub(super) fn has_abandoned_entry_write(&self) -> bool {
+    /// The same for the writes of entries.
+    pub(crate) fn has_abandoned_entry_write(&self) -> bool {
         self.abandoned_entry.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst)
     }
 
     /// Closes it now, without sending or receiving the rest.
     pub(super) fn reset(&self) {
-        if let Some(stream) = self.stream().take() {
+        if let Some(stream) = lock(&self.stream).take() {
             stream.reset();
         }
         self.was_reset.notify_one();
@@ -159,11 +169,11 @@ impl Socket {
 
     /// Whether the server has closed it while it was quiet. The driver learns that only when its runtime runs.
     pub(super) fn has_ended(&self) -> bool {
-        !self.waits() && self.stream().as_ref().is_none_or(Stream::has_ended)
+        !self.waits() && lock(&self.stream).as_ref().is_none_or(Stream::has_ended)
     }
 
     /// A number that changes while bytes move.
-    pub(super) fn progress(&self) -> u64 {
+    pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
     }
 
@@ -179,7 +189,7 @@ impl Socket {
 
     /// Whether the system has bytes that the driver has not read yet. Then this process is late, and not the server.
     pub(super) fn has_input(&self) -> bool {
-        self.stream().as_ref().is_some_and(Stream::has_input)
+        lock(&self.stream).as_ref().is_some_and(Stream::has_input)
     }
 
     /// The TLS error, if there was one. It may come after the handshake, if a server rejects the client's certificate.
@@ -200,12 +210,8 @@ impl Socket {
         }
     }
 
-    fn stream(&self) -> MutexGuard<'_, Option<Stream>> {
-        self.stream.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn poll<T>(&self, step: impl FnOnce(Pin<&mut dyn Transport>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        match &mut *self.stream() {
+        match &mut *lock(&self.stream) {
             Some(stream) => step(Pin::new(stream.transport())),
             None => Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "closed after a request had no reply"))),
         }
@@ -243,7 +249,7 @@ impl Drop for DriverStream {
     fn drop(&mut self) {
         self.socket.retire();
         self.socket.driver_ended.store(true, Ordering::SeqCst);
-        self.socket.stream().take();
+        lock(&self.socket.stream).take();
     }
 }
 

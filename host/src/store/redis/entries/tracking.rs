@@ -7,9 +7,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::future::pending;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{select_all, try_join_all};
@@ -20,12 +21,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::store::InvalidationListener;
 use crate::store::redis::connection::deadline::in_time;
-use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
-use crate::store::redis::connection::{ClosedFlag, OpenConnection};
+use crate::store::redis::connection::request_error::{RequestError, reply_error, utf8};
+use crate::store::redis::connection::{OpenConnection, Socket};
 use crate::store::redis::server::Server;
 use crate::store::redis::topology::Topology;
 use crate::store::redis::topology::role::Role;
 use crate::store::redis::topology::slots::{Shard, shards};
+use crate::util::lock;
 use crate::util::migrating_task::{self, MigratingTask};
 
 /// The shortest and the longest pause before another attempt to track; doubled each time.
@@ -63,9 +65,6 @@ struct TrackedEntries {
     listener: Arc<dyn InvalidationListener>,
 }
 
-/// Stops tracking when it is dropped.
-struct TrackingGuard(Weak<Inner>, u64);
-
 impl Tracker {
     /// Tracks nothing at first. A server has `timeout` for a reply.
     pub(crate) fn new(topology: Topology, timeout: Duration) -> Self {
@@ -78,39 +77,40 @@ impl Tracker {
         }))
     }
 
-    /// Tracks the entries whose keys begin with `prefix`.
+    /// Tracks the entries whose keys begin with `prefix`, until the result is dropped.
     pub(crate) fn track(&self, prefix: &str, listener: Arc<dyn InvalidationListener>) -> Box<dyn Send + Sync> {
         let runtime = self.0.topology.home().runtime();
         let (number, starts) = {
-            let mut tracked = self.0.tracked();
+            let mut tracked = lock(&self.0.tracked);
             let number = tracked.next;
             tracked.next += 1;
             tracked.listeners.insert(number, TrackedEntries { prefix: prefix.to_owned(), listener });
             (number, !std::mem::replace(&mut tracked.runs, true))
         };
         if starts {
-            migrating_task::start(&TrackingTask(self.0.clone()), runtime);
+            migrating_task::start(self, runtime);
         }
         self.0.changed.notify_one();
-        Box::new(TrackingGuard(Arc::downgrade(&self.0), number))
+        Box::new(DropGuard::new(Arc::downgrade(&self.0), move |inner| {
+            if let Some(inner) = inner.upgrade() {
+                lock(&inner.tracked).listeners.remove(&number);
+                inner.changed.notify_one();
+            }
+        }))
     }
 }
 
 impl Inner {
-    fn tracked(&self) -> MutexGuard<'_, Tracked> {
-        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// What is tracked now. `None` ends the task.
     fn all(&self) -> Option<HashMap<u64, TrackedEntries>> {
-        let mut tracked = self.tracked();
+        let mut tracked = lock(&self.tracked);
         tracked.runs = !tracked.listeners.is_empty();
         tracked.runs.then(|| tracked.listeners.clone())
     }
 
     /// One of the servers, for the log.
     fn server(&self) -> String {
-        self.topology.known_primaries().first().map_or_default(|connection| connection.connector().target.to_string())
+        self.topology.known_primaries().first().map_or_default(|connection| connection.connector.target.to_string())
     }
 
     /// Handles a push message.
@@ -118,15 +118,13 @@ impl Inner {
         if push.kind != PushKind::Invalidate {
             return;
         }
-        let listeners: Vec<_> = self.tracked().listeners.values().cloned().collect();
+        let listeners: Vec<_> = lock(&self.tracked).listeners.values().cloned().collect();
         let Some(Value::Array(keys)) = push.data.first() else {
             // All keys were deleted, or may have been.
             return listeners.iter().for_each(|entries| entries.listener.all_changed());
         };
-        for key in keys {
-            let Value::BulkString(key) = key else { continue };
-            // Keys of this crate are always text.
-            let Ok(key) = std::str::from_utf8(key) else { continue };
+        // Keys of this crate are always text.
+        for key in keys.iter().filter_map(utf8) {
             let concerned = listeners.iter().filter(|entries| key.starts_with(&entries.prefix));
             concerned.for_each(|entries| entries.listener.changed(key));
         }
@@ -140,20 +138,7 @@ impl Tracked {
     }
 }
 
-impl Drop for TrackingGuard {
-    fn drop(&mut self) {
-        if let Some(inner) = self.0.upgrade() {
-            inner.tracked().listeners.remove(&self.1);
-            inner.changed.notify_one();
-        }
-    }
-}
-
-/// The task that tracks.
-#[derive(Clone)]
-struct TrackingTask(Arc<Inner>);
-
-impl MigratingTask for TrackingTask {
+impl MigratingTask for Tracker {
     fn run(self) -> impl Future<Output = ()> + Send + 'static {
         keep_tracking(self.0)
     }
@@ -163,12 +148,12 @@ impl MigratingTask for TrackingTask {
     }
 
     fn another(&self, ended: &[Id]) -> Option<Handle> {
-        let listeners: Vec<_> = self.0.tracked().listeners.values().map(|entries| entries.listener.clone()).collect();
+        let listeners: Vec<_> = lock(&self.0.tracked).listeners.values().map(|entries| entries.listener.clone()).collect();
         // Before tracking begins again and copies are trusted.
         for listener in &listeners {
             listener.doubt();
         }
-        let mut tracked = self.0.tracked();
+        let mut tracked = lock(&self.0.tracked);
         let another = self.0.topology.home().present().filter(|home| !ended.contains(&home.id()));
         tracked.runs = another.is_some();
         drop(tracked);
@@ -236,12 +221,17 @@ const CHECK: Duration = Duration::from_secs(1);
 
 /// Connections over which all primaries report changes.
 struct TrackingSession {
-    primaries: Vec<Arc<Server>>,
-    feeds: Vec<Arc<OpenConnection>>,
-    /// For each feed, the time before which it has reported all changes.
-    heard: Vec<Mutex<Instant>>,
+    feeds: Vec<Feed>,
     /// The primaries according to all nodes of a cluster.
     owners: Option<Owners>,
+}
+
+/// The connection over which one primary reports changes.
+struct Feed {
+    primary: Arc<Server>,
+    live: Arc<OpenConnection>,
+    /// The time before which it has reported all changes.
+    heard: Mutex<Instant>,
 }
 
 /// Turns on tracking at all primaries. Fails if a server is not a primary, so that the caller pauses before it tries again.
@@ -254,10 +244,10 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
     for prefix in outermost(listeners.values().map(|entries| entries.prefix.as_str())) {
         command.arg("PREFIX").arg(prefix);
     }
-    let feeds = primaries.iter().map(|primary| {
+    let feeds = primaries.into_iter().map(|primary| {
         let (inner, command) = (Arc::downgrade(inner), &command);
         async move {
-            let on_push = move |push: &PushInfo, _: &ClosedFlag| {
+            let on_push = move |push: &PushInfo, _: &Socket| {
                 if let Some(inner) = inner.upgrade() {
                     inner.on_push(push);
                 }
@@ -265,27 +255,25 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
             let live = primary.connect_tracking(Arc::new(on_push), deadline).await?;
             match live.send(command, deadline).await? {
                 Value::Okay => {}
-                Value::ServerError(error) => return Err(RequestError::Answer(error)),
-                other => return Err(unexpected_reply("a confirmation", &other)),
+                other => return Err(reply_error("a confirmation", &other)),
             }
             if !is_primary(&live, deadline).await? {
-                return Err(RequestError::Unreachable(format!("{} is not a primary", primary.connector().target)));
+                return Err(RequestError::Unreachable(format!("{} is not a primary", primary.connector.target)));
             }
             if let (Some(sentinels), Some(run_id)) = (primary.sentinels(), &live.identity().run_id)
                 && !sentinels.agrees_on(run_id).await
             {
                 return Err(RequestError::Unreachable("the Sentinels are replacing the primary, or have done so".into()));
             }
-            Ok(live)
+            Ok(Feed { primary, live, heard: Mutex::new(began) })
         }
     });
     let feeds = try_join_all(feeds).await?;
     let owners = match &inner.topology {
         Topology::One(_) => None,
-        Topology::Many(_) => Some(agreed_owners(&primaries, &feeds, deadline).await?),
+        Topology::Many(_) => Some(agreed_owners(&feeds, deadline).await?),
     };
-    let heard = feeds.iter().map(|_| Mutex::new(began)).collect();
-    Ok(TrackingSession { primaries, feeds, heard, owners })
+    Ok(TrackingSession { feeds, owners })
 }
 
 /// The prefixes that do not begin with another one: servers refuse prefixes that overlap.
@@ -307,18 +295,18 @@ impl TrackingSession {
     async fn successor(&self, inner: &Arc<Inner>, listeners: &mut HashMap<u64, TrackedEntries>) -> Option<Self> {
         // Caches that come in quick succession share one new connection.
         let earliest = Instant::now() + PAUSES.0;
-        while inner.tracked().is_same(listeners) {
+        while lock(&inner.tracked).is_same(listeners) {
             inner.changed.notified().await;
         }
         sleep_until(earliest).await;
-        let wanted = Some(inner.tracked().listeners.clone()).filter(|wanted| !wanted.is_empty())?;
+        let wanted = Some(lock(&inner.tracked).listeners.clone()).filter(|wanted| !wanted.is_empty())?;
         let next = start_tracking(inner, &wanted).await.ok()?;
         // These replies arrive after the reports of all changes from before the new session.
         let deadline = Instant::now() + inner.timeout;
-        let are_primaries = try_join_all(self.feeds.iter().map(|feed| is_primary(feed, deadline))).await.ok()?;
+        let are_primaries = try_join_all(self.feeds.iter().map(|feed| is_primary(&feed.live, deadline))).await.ok()?;
         // A connection to a server that was replaced is closed.
-        let are_open = !self.feeds.iter().any(|feed| feed.is_closed());
-        let same_servers = are_open && self.are_same(&next.primaries) && self.owners == next.owners;
+        let are_open = !self.feeds.iter().any(|feed| feed.live.is_closed());
+        let same_servers = are_open && self.are_same(next.feeds.iter().map(|feed| &feed.primary)) && self.owners == next.owners;
         if !same_servers || are_primaries.contains(&false) {
             return None;
         }
@@ -332,10 +320,10 @@ impl TrackingSession {
 
     /// Lets copies be served until the next reply of a feed is overdue.
     fn extend_trust(&self, inner: &Inner) {
-        let Some(heard) = self.heard.iter().map(|heard| *heard.lock().unwrap_or_else(PoisonError::into_inner)).min() else {
+        let Some(heard) = self.feeds.iter().map(|feed| *lock(&feed.heard)).min() else {
             return;
         };
-        let listeners: Vec<_> = inner.tracked().listeners.values().map(|entries| Arc::clone(&entries.listener)).collect();
+        let listeners: Vec<_> = lock(&inner.tracked).listeners.values().map(|entries| Arc::clone(&entries.listener)).collect();
         for listener in listeners {
             listener.trust_until(heard + CHECK + inner.timeout);
         }
@@ -343,7 +331,7 @@ impl TrackingSession {
 
     /// Returns when changes may be missed.
     async fn until_stale(&self, inner: &Inner, changes: &mut Option<watch::Receiver<()>>) {
-        let closed = select_all(self.feeds.iter().map(|feed| Box::pin(feed.closed())));
+        let closed = select_all(self.feeds.iter().map(|feed| Box::pin(feed.live.closed())));
         let (mut closed, mut primary_changed) = (pin!(closed), pin!(self.primary_changed(inner)));
         loop {
             tokio::select! {
@@ -356,7 +344,7 @@ impl TrackingSession {
                     return;
                 }
                 () = Topology::changed(changes) => {
-                    if !self.are_same(&inner.topology.known_primaries()) {
+                    if !self.are_same(inner.topology.known_primaries().iter()) {
                         return;
                     }
                 }
@@ -367,29 +355,25 @@ impl TrackingSession {
     /// Returns when one of the servers is no longer a primary, may not be one, or names other primaries. Each is asked separately,
     /// so that a silent one does not hide the others. False if it is only silent.
     async fn primary_changed(&self, inner: &Inner) -> bool {
-        let silent_or_replica =
-            select_all(self.primaries.iter().zip(&self.feeds).zip(&self.heard).map(|((primary, feed), heard)| {
-                Box::pin(async move {
-                    loop {
-                        sleep(CHECK).await;
-                        let asked = Instant::now();
-                        let deadline = asked + inner.timeout;
-                        // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
-                        match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
-                            // The reply comes after the reports of all earlier changes.
-                            Some(Ok(true)) => {
-                                *heard.lock().unwrap_or_else(PoisonError::into_inner) = asked;
-                                self.extend_trust(inner);
-                            }
-                            Some(Ok(false)) => return true,
-                            Some(Err(_)) | None => {
-                                feed.close();
-                                return false;
-                            }
-                        }
-                    }
-                })
-            }));
+        let watch = async |feed: &Feed| loop {
+            sleep(CHECK).await;
+            let asked = Instant::now();
+            let deadline = asked + inner.timeout;
+            // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
+            match in_time(deadline, pin!(self.is_still_primary(feed, deadline))).await {
+                // The reply comes after the reports of all earlier changes.
+                Some(Ok(true)) => {
+                    *lock(&feed.heard) = asked;
+                    self.extend_trust(inner);
+                }
+                Some(Ok(false)) => return true,
+                Some(Err(_)) | None => {
+                    feed.live.close();
+                    return false;
+                }
+            }
+        };
+        let silent_or_replica = select_all(self.feeds.iter().map(|feed| Box::pin(watch(feed))));
         tokio::select! {
             (is_replaced, ..) = silent_or_replica => is_replaced,
             () = self.sentinel_objects() => true,
@@ -397,28 +381,28 @@ impl TrackingSession {
     }
 
     /// Whether a server is still a primary and, in a cluster, names the same primaries as before.
-    async fn is_still_primary(&self, primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<bool, RequestError> {
-        if !is_primary(feed, deadline).await? {
+    async fn is_still_primary(&self, feed: &Feed, deadline: Instant) -> Result<bool, RequestError> {
+        if !is_primary(&feed.live, deadline).await? {
             return Ok(false);
         }
         match &self.owners {
             None => Ok(true),
-            Some(owners) => Ok(owners_named_by(primary, feed, deadline).await? == *owners),
+            Some(agreed) => Ok(owners(&view(feed, deadline).await?) == *agreed),
         }
     }
 
     /// Returns when a Sentinel no longer names the single server as the primary.
     async fn sentinel_objects(&self) {
-        let ([primary], [feed]) = (self.primaries.as_slice(), self.feeds.as_slice()) else { return pending().await };
-        match (primary.sentinels(), &feed.identity().run_id) {
+        let [Feed { primary, live, .. }] = self.feeds.as_slice() else { return pending().await };
+        match (primary.sentinels(), &live.identity().run_id) {
             (Some(sentinels), Some(run_id)) => sentinels.until_one_says(|named| !named.names(run_id), CHECK).await,
             _ => pending().await,
         }
     }
 
-    fn are_same(&self, primaries: &[Arc<Server>]) -> bool {
-        primaries.len() == self.primaries.len()
-            && primaries.iter().all(|primary| self.primaries.iter().any(|known| Arc::ptr_eq(known, primary)))
+    fn are_same<'a>(&self, mut primaries: impl ExactSizeIterator<Item = &'a Arc<Server>>) -> bool {
+        primaries.len() == self.feeds.len()
+            && primaries.all(|primary| self.feeds.iter().any(|feed| Arc::ptr_eq(&feed.primary, primary)))
     }
 }
 
@@ -432,25 +416,13 @@ async fn is_primary(feed: &OpenConnection, deadline: Instant) -> Result<bool, Re
 type Owners = BTreeSet<String>;
 
 /// The owners that all of these primaries agree on. Fails if they disagree, or name a node that is not tracked.
-async fn agreed_owners(
-    primaries: &[Arc<Server>],
-    feeds: &[Arc<OpenConnection>],
-    deadline: Instant,
-) -> Result<Owners, RequestError> {
-    let views = primaries.iter().zip(feeds).map(|(primary, feed)| view(primary, feed, deadline));
-    consensus(&try_join_all(views).await?, |shard| {
-        primaries.iter().any(|primary| primary.connector().endpoint() == Some(&shard.primary))
-    })
+async fn agreed_owners(feeds: &[Feed], deadline: Instant) -> Result<Owners, RequestError> {
+    let views = try_join_all(feeds.iter().map(|feed| view(feed, deadline))).await?;
+    consensus(&views, |shard| feeds.iter().any(|feed| feed.primary.connector.endpoint() == Some(&shard.primary)))
 }
 
-/// The owners according to one node.
-async fn owners_named_by(primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<Owners, RequestError> {
-    Ok(owners(&view(primary, feed, deadline).await?))
-}
-
-async fn view(primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
-    let reply = feed.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?;
-    shards(reply, primary.connector().endpoint())
+async fn view(Feed { primary, live, .. }: &Feed, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
+    shards(&live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, primary.connector.endpoint())
 }
 
 fn owners(view: &[Shard]) -> Owners {

@@ -2,9 +2,10 @@
 //!
 //! A batch has the requests that are made until its task gets its turn. It does not wait for further ones, or for earlier replies.
 
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -22,6 +23,7 @@ use crate::store::redis::executor::Executor;
 use crate::store::redis::proxy;
 use crate::store::redis::scripts::lock_batch::{BatchedRequest, LockBatch, Operation};
 use crate::store::redis::scripts::request::Request;
+use crate::util;
 
 /// How many requests have to be under way before further ones are collected. Fewer do not pay for the task.
 const BUSY: usize = 4;
@@ -72,7 +74,7 @@ impl Batching {
 
     /// Adds a request to the open batch, or drops it.
     fn add(self: &Arc<Self>, request: BatchedRequest, runtime: &Handle, now: Instant) {
-        let mut open = self.open();
+        let mut open = util::lock(&self.open);
         // Its runtime may idle, and would keep all others from sending batches.
         open.take_if(|batch| batch.runtime != runtime.id() && batch.opened + UNSENT <= now);
         let is_new = open.is_none();
@@ -90,7 +92,37 @@ impl Batching {
         // A runtime that has shut down drops the task at once, and that locks the mutex.
         drop(open);
         if is_new {
-            runtime.spawn(BatchTask { batching: Arc::clone(self), runtime: runtime.id(), has_taken: false }.run());
+            let id = runtime.id();
+            // If the runtime ends before the task has taken the batch, the callers send their requests alone.
+            let batching = DropGuard::new(Arc::clone(self), move |batching| drop(batching.take_open(id)));
+            runtime.spawn(async move {
+                // A new task may run before the other callers that are ready.
+                yield_now().await;
+                DropGuard::dismiss(batching).send_open(id).await;
+            });
+        }
+    }
+
+    /// A task that is late can find the batch of another runtime, whose callers must not depend on this one.
+    fn take_open(&self, runtime: runtime::Id) -> Option<OpenBatch> {
+        util::lock(&self.open).take_if(|batch| batch.runtime == runtime)
+    }
+
+    async fn send_open(&self, runtime: runtime::Id) {
+        let Some(OpenBatch { acquires, releases, .. }) = self.take_open(runtime) else { return };
+        // A request without a companion is dropped, and sent alone.
+        let batches = chunks(releases).chain(chunks(acquires)).filter(|requests| requests.len() > 1);
+        let executor = &self.executor;
+        let send = |requests: Vec<_>| async move { (executor.call(&Request::Batch(LockBatch(&requests))).await, requests) };
+        let mut replies: FuturesUnordered<_> = batches.map(send).collect();
+        while let Some((reply, requests)) = replies.next().await {
+            self.deliver(requests, reply);
+            if !replies.is_empty() {
+                // One turn for these callers, and one to send their next batch. The server then works on that while the callers
+                // of the other batches run. If all ran at once, client and server would wait for each other.
+                yield_now().await;
+                yield_now().await;
+            }
         }
     }
 
@@ -113,17 +145,9 @@ impl Batching {
             Err(fault) if fault.code() == "OOM" => {}
             reply => {
                 tracing::debug!(?reply, "the server refuses a batch: requests for locks are sent one by one for a while");
-                *self.paused_until() = Some(Instant::now() + PAUSE);
+                *util::lock(&self.paused_until) = Some(Instant::now() + PAUSE);
             }
         }
-    }
-
-    fn paused_until(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn open(&self) -> MutexGuard<'_, Option<OpenBatch>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -140,7 +164,7 @@ impl UnderWay<'_> {
             return None;
         }
         let (runtime, begun) = (Handle::try_current().ok()?, Instant::now());
-        if *batching.paused_until() > Some(begun) {
+        if *util::lock(&batching.paused_until) > Some(begun) {
             return None;
         }
         let (reply, replied) = oneshot::channel();
@@ -149,7 +173,7 @@ impl UnderWay<'_> {
         if let Ok(reply) = timeout_at(begun + UNSENT, replied.as_mut()).await {
             return reply.ok();
         }
-        let unsent = batching.open().take_if(|batch| batch.opened <= begun);
+        let unsent = util::lock(&batching.open).take_if(|batch| batch.opened <= begun);
         drop(unsent);
         // The task has the time limit.
         replied.await.ok()
@@ -159,49 +183,6 @@ impl UnderWay<'_> {
 impl Drop for UnderWay<'_> {
     fn drop(&mut self) {
         self.batching.under_way.fetch_sub(1, Relaxed);
-    }
-}
-
-/// Sends the open batch. If its runtime ends before, the callers send their requests alone.
-struct BatchTask {
-    batching: Arc<Batching>,
-    runtime: runtime::Id,
-    has_taken: bool,
-}
-
-impl BatchTask {
-    /// A task that is late can find the batch of another runtime, whose callers must not depend on this one.
-    fn take(&self) -> Option<OpenBatch> {
-        self.batching.open().take_if(|batch| batch.runtime == self.runtime)
-    }
-
-    async fn run(mut self) {
-        // A new task may run before the other callers that are ready.
-        yield_now().await;
-        self.has_taken = true;
-        let Some(OpenBatch { acquires, releases, .. }) = self.take() else { return };
-        // A request without a companion is dropped, and sent alone.
-        let batches = chunks(releases).chain(chunks(acquires)).filter(|requests| requests.len() > 1);
-        let executor = &self.batching.executor;
-        let send = |requests: Vec<_>| async move { (executor.call(&Request::Batch(LockBatch(&requests))).await, requests) };
-        let mut replies: FuturesUnordered<_> = batches.map(send).collect();
-        while let Some((reply, requests)) = replies.next().await {
-            self.batching.deliver(requests, reply);
-            if !replies.is_empty() {
-                // One turn for these callers, and one to send their next batch. The server then works on that while the callers
-                // of the other batches run. If all ran at once, client and server would wait for each other.
-                yield_now().await;
-                yield_now().await;
-            }
-        }
-    }
-}
-
-impl Drop for BatchTask {
-    fn drop(&mut self) {
-        if !self.has_taken {
-            drop(self.take());
-        }
     }
 }
 

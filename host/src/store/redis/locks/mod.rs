@@ -1,9 +1,11 @@
 //! The operations on locks.
 
+use std::mem::DropGuard;
+
 use futures_util::future::{BoxFuture, FutureExt, join_all, try_join};
 use redis::Value;
 
-use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
+use super::connection::request_error::{BAD_FENCE, RequestError, cause, digits, integer, time_left};
 use super::scripts::lock_batch::Operation;
 use super::scripts::request::{Argument, LeaseChange, Request, may_overtake};
 use super::scripts::{self, LockScript};
@@ -35,19 +37,20 @@ impl LockStore for RedisStore {
             let argument = Argument::Queueing(self.waiter(), queueing, request);
             let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
             let operation = lease.map(|lease| Operation::Acquire { lease });
-            let unanswered = Unanswered(Some(&request.token));
-            let reply =
-                match unanswered.until(self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await) {
-                    Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
-                        return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
-                    }
-                    Err(error) => {
-                        self.undo_if_refused(std::slice::from_ref(lock), request, &error).boxed().await;
-                        return Err(error);
-                    }
-                    Ok(reply) => reply,
-                };
-            if let Some(fence) = inspect::digits(&reply) {
+            let on_its_way = unanswered(&request.token);
+            let reply = self.run_or_batch(LockScript::ACQUIRE, lock, &request.token, argument, operation).await;
+            DropGuard::dismiss(on_its_way);
+            let reply = match reply {
+                Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
+                    return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
+                }
+                Err(error) => {
+                    self.undo_if_refused(std::slice::from_ref(lock), request, &error).boxed().await;
+                    return Err(error);
+                }
+                Ok(reply) => reply,
+            };
+            if let Some(fence) = digits(&reply) {
                 return Ok(Attempt::Acquired { fence });
             }
             match numbers(&reply).as_deref() {
@@ -61,8 +64,9 @@ impl LockStore for RedisStore {
 
     fn attempt_all<'a>(&'a self, locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> Reply<'a, AttemptAll> {
         async move {
-            let unanswered = Unanswered(Some(&request.token));
-            let outcome = unanswered.until(attempt_all(self, locks, request, fair).await);
+            let on_its_way = unanswered(&request.token);
+            let outcome = attempt_all(self, locks, request, fair).await;
+            DropGuard::dismiss(on_its_way);
             if let Err(error) = &outcome {
                 self.undo_if_refused(locks, request, error).boxed().await;
             }
@@ -92,14 +96,14 @@ impl LockStore for RedisStore {
             let is_plain = release.withdraws.is_none() && release.next.is_none() && !release.token.has_stray_request();
             let operation = is_plain.then_some(Operation::Release);
             let argument = Argument::Next(self.waiter(), release);
-            let reply = match self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await {
+            let reply = match self.run_or_batch(LockScript::RELEASE, lock, release.token, argument, operation).await {
                 Err(error) if is_half_moved(&error) => return MovingSlot::begin(self).release(lock, release).boxed().await,
                 reply => reply?,
             };
             if matches!(reply, Value::Int(1)) {
                 return Ok(ReleaseOutcome::Now);
             }
-            if let Some(fence) = inspect::digits(&reply) {
+            if let Some(fence) = digits(&reply) {
                 return Ok(ReleaseOutcome::Passed { fence, in_full: true });
             }
             match numbers_or_warning(lock, &reply).as_deref() {
@@ -115,15 +119,15 @@ impl LockStore for RedisStore {
     }
 
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
-        self.change_lease([LockScript::Extend, LockScript::ExtendKey], lock, token, LeaseChange::Extend(by)).boxed()
+        self.change_lease([LockScript::EXTEND, LockScript::EXTEND_KEY], lock, token, LeaseChange::Extend(by)).boxed()
     }
 
     fn confirm<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, lease: Option<Millis>) -> Reply<'a, Option<u64>> {
         async move {
             let argument = Argument::Lease(LeaseChange::Confirm(lease));
-            match self.ask(Request::Run(LockScript::Renew.script(lock), lock, token, argument)).await {
+            match self.ask(Request::Run(LockScript::RENEW.script(lock), lock, token, argument)).await {
                 Err(error) if is_half_moved(&error) => Ok(None),
-                reply => Ok(inspect::digits(&reply?)),
+                reply => Ok(digits(&reply?)),
             }
         }
         .boxed()
@@ -133,7 +137,7 @@ impl LockStore for RedisStore {
         async move {
             let request = |renewal: &'a Renewal| {
                 Request::Run(
-                    LockScript::Renew.script(&renewal.lock),
+                    LockScript::RENEW.script(&renewal.lock),
                     &renewal.lock,
                     &renewal.token,
                     Argument::Lease(LeaseChange::Renew(renewal.lease)),
@@ -149,7 +153,7 @@ impl LockStore for RedisStore {
             let repetitions: Vec<_> = refused
                 .map(|(Renewal { lock, token, lease, .. }, outcome)| {
                     MovingSlot::begin(self)
-                        .change_lease(LockScript::RenewKey, lock, token, LeaseChange::Renew(*lease))
+                        .change_lease(LockScript::RENEW_KEY, lock, token, LeaseChange::Renew(*lease))
                         .map(|now| *outcome = now)
                 })
                 .collect();
@@ -160,7 +164,7 @@ impl LockStore for RedisStore {
                     && outcome.as_ref().is_ok_and(|status| status.exceeds(lease))
                 {
                     let reset =
-                        self.change_lease([LockScript::Renew, LockScript::RenewKey], lock, token, LeaseChange::Reset(lease));
+                        self.change_lease([LockScript::RENEW, LockScript::RENEW_KEY], lock, token, LeaseChange::Reset(lease));
                     resets.push(reset.map(|now| *outcome = now));
                 }
             }
@@ -171,7 +175,7 @@ impl LockStore for RedisStore {
     }
 
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus> {
-        self.number(Request::Run(LockScript::Holding.script(lock), lock, token, Argument::None))
+        self.number(Request::Run(LockScript::HOLDING.script(lock), lock, token, Argument::None))
             .map(|left| left.map(lease_status))
             .boxed()
     }
@@ -290,20 +294,9 @@ impl RedisStore {
     }
 }
 
-/// An attempt on its way. If its caller is dropped, nobody learns whether it has arrived.
-struct Unanswered<'a>(Option<&'a Token>);
-
-impl Unanswered<'_> {
-    fn until<T>(mut self, answer: T) -> T {
-        self.0 = None;
-        answer
-    }
-}
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        self.0.inspect(|token| token.mark_stray_request());
-    }
+/// The guard of an attempt on its way. If its caller is dropped, nobody learns whether it has arrived.
+fn unanswered(token: &Token) -> DropGuard<&Token, fn(&Token)> {
+    DropGuard::new(token, Token::mark_stray_request)
 }
 
 /// Converts an error of an attempt to take many locks. One address may lead to many shards. Then a proxy or node reports what the
@@ -358,24 +351,19 @@ async fn attempt_all(store: &RedisStore, locks: &[LockKeys], request: &AcquireRe
         }
         reply => reply?,
     };
-    let Value::Array(parts) = &reply else { return Err(store.unexpected_reply("an attempt's outcome", &reply)) };
+    let parts = if let Value::Array(parts) = &reply { parts.as_slice() } else { &[] };
     let which = |which: &i64| usize::try_from(*which).ok().and_then(|which| which.checked_sub(1)).filter(|at| *at < locks.len());
-    match parts.as_slice() {
-        [Value::Int(1), Value::Int(fence)] => return Ok(AttemptAll::Acquired { fence: fence.unsigned_abs() }),
-        [Value::Int(2)] => return Err(already_released(&store.address)),
-        [Value::Int(0), Value::Int(at), Value::Int(left)] => {
-            if let Some(first) = which(at) {
-                return Ok(AttemptAll::Busy { first, lease_left: time_left(*left) });
-            }
+    match parts {
+        [Value::Int(1), Value::Int(fence)] => Ok(AttemptAll::Acquired { fence: fence.unsigned_abs() }),
+        [Value::Int(2)] => Err(already_released(&store.address)),
+        [Value::Int(0), Value::Int(at), Value::Int(left)] if let Some(first) = which(at) => {
+            Ok(AttemptAll::Busy { first, lease_left: time_left(*left) })
         }
-        [Value::Int(3), Value::Int(at), Value::BulkString(why)] => {
-            if let Some(lock) = which(at).and_then(|at| locks.get(at)) {
-                let why = String::from_utf8_lossy(why).into_owned();
-                let key = if why.contains(BAD_FENCE) { lock.fence() } else { lock.key() };
-                return Err(Invalid::ForeignKey { key: key.to_owned(), why }.into());
-            }
+        [Value::Int(3), Value::Int(at), Value::BulkString(why)] if let Some(lock) = which(at).and_then(|at| locks.get(at)) => {
+            let why = String::from_utf8_lossy(why).into_owned();
+            let key = if why.contains(BAD_FENCE) { lock.fence() } else { lock.key() };
+            Err(Invalid::ForeignKey { key: key.to_owned(), why }.into())
         }
-        _ => {}
+        _ => Err(store.unexpected_reply("an attempt's outcome", &reply)),
     }
-    Err(store.unexpected_reply("an attempt's outcome", &reply))
 }

@@ -8,13 +8,13 @@ use std::collections::{HashMap, HashSet};
 use redis::Value;
 
 use crate::store::address::Endpoint;
-use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
+use crate::store::redis::connection::request_error::{RequestError, reply_error, unexpected_reply};
 
 /// One Sentinel's information about the primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PrimaryInfo {
     /// Rises with every failover.
-    epoch: u64,
+    pub(crate) epoch: u64,
     /// The run id and address of the primary, as this Sentinel last saw them.
     run_id: String,
     endpoint: Endpoint,
@@ -78,22 +78,16 @@ impl PrimaryInfo {
     /// Parses the reply to `SENTINEL MASTER`.
     pub(crate) fn read(primary: &Value) -> Result<Self, RequestError> {
         let fields = fields(primary)?;
-        let field =
-            |name: &str| fields.get(name).ok_or_else(|| unexpected_reply("a Sentinel's information on a primary", primary));
+        let incomplete = || unexpected_reply("a Sentinel's information on a primary", primary);
+        let field = |name: &str| fields.get(name).ok_or_else(incomplete);
         let number = |name: &str| field(name)?.parse().map_err(|_| unexpected_reply("a number", primary));
         Ok(Self {
             epoch: number("config-epoch")?,
             run_id: field("runid")?.clone(),
-            endpoint: self::endpoint(&fields)
-                .ok_or_else(|| unexpected_reply("a Sentinel's information on a primary", primary))?,
+            endpoint: self::endpoint(&fields).ok_or_else(incomplete)?,
             replacing: has_flag(field("flags")?, &["failover_in_progress"]),
             sentinels: usize::try_from(number("num-other-sentinels")?).unwrap_or(usize::MAX).saturating_add(1),
         })
-    }
-
-    /// The epoch of the latest failover that this Sentinel knows.
-    pub(crate) fn epoch(&self) -> u64 {
-        self.epoch
     }
 
     /// Whether the server with this run id is the primary and is not being replaced.
@@ -208,8 +202,7 @@ pub(crate) fn fields(value: &Value) -> Result<HashMap<String, String>, RequestEr
                 _ => Err(unexpected_reply("a field with a value", value)),
             })
             .collect(),
-        Value::ServerError(error) => Err(RequestError::Answer(error.clone())),
-        other => Err(unexpected_reply("fields", other)),
+        other => Err(reply_error("fields", other)),
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -16,23 +16,23 @@ use tokio::time::{Instant, timeout};
 use super::connection::backlog::{Backlog, Lane, Turn};
 use super::connection::connector::{Connector, Purpose};
 use super::connection::request_error::RequestError;
-use super::connection::{Connection, Examiner, OpenConnection, Opened, Path, PushHandler};
+use super::connection::{Connection, OpenConnection, Opened, Path, PushHandler};
 use super::metrics;
 use super::sentinel::Sentinels;
 use super::topology::survey::Survey;
 use crate::store::sending::in_queue;
 use crate::telemetry::fallback::Fallback;
+use crate::util::lock;
 
-mod probes;
+pub(super) mod probes;
 mod state;
 
-pub(super) use probes::ADDRESS_CHECK;
 pub(super) use state::WriteAdmission;
 use state::{Arrival, Condition, ServerState};
 
 /// A server that an address, the Sentinels or a cluster name.
 pub(crate) struct Server {
-    connector: Connector,
+    pub(crate) connector: Connector,
     /// How long a reply may take.
     timeout: Duration,
     authority: Authority,
@@ -44,7 +44,8 @@ pub(crate) struct Server {
     subscriptions: Connection,
     /// For `WAIT`, which blocks its connection: one for the callers, and one for renewals.
     waits: [Connection; 2],
-    survey: Survey,
+    /// What is known about its replicas.
+    pub(crate) survey: Survey,
     known: Mutex<Known>,
     /// Whether its condition is another than up. Most requests read only this.
     has_trouble: AtomicBool,
@@ -103,19 +104,9 @@ impl Server {
         })
     }
 
-    /// How it is connected to.
-    pub(crate) fn connector(&self) -> &Connector {
-        &self.connector
-    }
-
     /// The Sentinels that name it, if there are any.
     pub(crate) fn sentinels(&self) -> Option<&Arc<Sentinels>> {
         if let Authority::Sentinels(sentinels) = &self.authority { Some(sentinels) } else { None }
-    }
-
-    /// What is known about its replicas.
-    pub(crate) fn survey(&self) -> &Survey {
-        &self.survey
     }
 
     /// The connection for requests, if it is open.
@@ -130,7 +121,7 @@ impl Server {
 
     /// Whether the shared connection has an abandoned write of an entry. If so, that connection goes on although its runtime idles.
     pub(crate) fn drives_abandoned_entry_write(&self) -> bool {
-        let has_write = self.open(Path::Shared).is_some_and(|live| live.has_abandoned_entry_write());
+        let has_write = self.open(Path::Shared).is_some_and(|live| live.socket.has_abandoned_entry_write());
         if has_write {
             self.connector.home().leave_idle_runtime();
         }
@@ -150,7 +141,7 @@ impl Server {
     pub(crate) fn keep_locks_apart(&self) -> bool {
         if !self.is_apart(Path::Locks)
             && Path::Shared.of(&self.requests).backlogs.iter().any(Backlog::is_in_use)
-            && self.known().locks_shared_until < Some(Instant::now())
+            && lock(&self.known).locks_shared_until < Some(Instant::now())
         {
             self.are_locks_apart.store(true, Ordering::Relaxed);
         }
@@ -175,7 +166,7 @@ impl Server {
                 }
             }
             Fallback::SharedLockRequest.count();
-            self.known().locks_shared_until = Some(Instant::now() + self.timeout);
+            lock(&self.known).locks_shared_until = Some(Instant::now() + self.timeout);
             self.are_locks_apart.store(false, Ordering::Relaxed);
         }
         self.connect_by(self.connection(path), None, deadline).await
@@ -183,11 +174,13 @@ impl Server {
 
     /// The connection for locks. `None` if it is slow to open; the attempt continues then.
     async fn connect_beside(self: &Arc<Self>, shared: &OpenConnection, deadline: Instant) -> Option<Opened> {
-        let (server, progress, began) = (Arc::clone(self), shared.progress(), Instant::now());
+        let (server, progress, began) = (Arc::clone(self), shared.socket.progress(), Instant::now());
         let dial = move |number| server.dial_at_home(number).boxed();
         match self.locks.connect(deadline.min(began + self.timeout / 8), dial.clone()).await {
             // Only a server that answers is worth more time. With a silent one, the wait would add to the request's time-out.
-            None if shared.progress() != progress => self.locks.connect(deadline.min(began + self.timeout / 2), dial).await,
+            None if shared.socket.progress() != progress => {
+                self.locks.connect(deadline.min(began + self.timeout / 2), dial).await
+            }
             opened => opened,
         }
     }
@@ -231,11 +224,12 @@ impl Server {
     /// Opens a connection, and compares whom it has reached with the server of the others.
     async fn dial(self: Arc<Self>, number: u64, purpose: Purpose) -> Opened {
         let (attempt, preferred) = {
-            let state = &mut self.known().state;
+            let state = &mut lock(&self.known).state;
             (state.begin_attempt(), state.identity().and_then(|identity| identity.peer))
         };
         let listens = purpose.on_push.is_some();
-        let live = OpenConnection::new(self.connector.connect(&Purpose { preferred, ..purpose }).await?, number, self.timeout);
+        let dialed = self.connector.connect(&Purpose { preferred, ..purpose }).await?;
+        let live = OpenConnection::new(dialed, number, self.timeout, self.connector.home().clone());
         let has_primary = self.open_for_callers().is_some_and(|shared| !shared.identity().is_replica);
         let arrival = self.change(|Known { state, connections, .. }| {
             let arrival = state.connected(attempt, live.identity(), has_primary, Instant::now());
@@ -267,13 +261,8 @@ impl Server {
         }
     }
 
-    /// Checks in the background whether its address leads to another server by now. If so, all connections move.
-    pub(crate) fn check_address(self: &Arc<Self>) {
-        Path::Renewals.spawn(probes::check_address(Arc::clone(self)));
-    }
-
     fn connections(&self) -> Vec<Arc<OpenConnection>> {
-        self.known().connections.iter().filter_map(Weak::upgrade).filter(|live| !live.is_closed()).collect()
+        lock(&self.known).connections.iter().filter_map(Weak::upgrade).filter(|live| !live.is_closed()).collect()
     }
 
     /// Waits until this many requests may be sent. Also returns from when their time counts: a backlog costs them none, unless it
@@ -304,12 +293,12 @@ impl Server {
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.has_trouble.load(Ordering::Relaxed) && matches!(self.known().state.condition(), Condition::Down { .. })
+        self.has_trouble.load(Ordering::Relaxed) && matches!(lock(&self.known).state.condition(), Condition::Down { .. })
     }
 
     /// The error with which this many requests that began at `begun` fail at once, if the server is down.
     pub(crate) fn refusal(self: &Arc<Self>, begun: Instant, requests: usize) -> Option<RequestError> {
-        let fault = self.known().state.refusal(begun, Instant::now(), &self.connector.target)?;
+        let fault = lock(&self.known).state.refusal(begun, Instant::now(), &self.connector.target)?;
         metrics::refused(&self.connector.target, requests);
         probes::recover(self);
         Some(fault)
@@ -317,7 +306,7 @@ impl Server {
 
     /// Whether to send a write that began at `begun`.
     pub(crate) fn admit_write(&self, begun: Instant) -> WriteAdmission {
-        if self.has_trouble.load(Ordering::Relaxed) { self.known().state.admit_write(begun) } else { WriteAdmission::Sent }
+        if self.has_trouble.load(Ordering::Relaxed) { lock(&self.known).state.admit_write(begun) } else { WriteAdmission::Sent }
     }
 
     /// Records a request that could not be sent, or got no sign of life.
@@ -329,24 +318,30 @@ impl Server {
         }
     }
 
+    /// Records a request that has run out of time. `is_silent` if the server gave no sign of life either.
+    pub(crate) fn timed_out(self: &Arc<Self>, is_silent: bool) {
+        let fault = RequestError::TimedOut(self.timeout);
+        if is_silent { self.failed(&fault) } else { metrics::failed(&self.connector.target, &fault) }
+    }
+
     /// Whether to wait for the end of a temporary state that the server has just reported.
     pub(crate) fn waits(&self) -> bool {
-        self.known().state.waits(Instant::now(), self.timeout)
+        lock(&self.known).state.waits(Instant::now(), self.timeout)
     }
 
     /// Whether there ever was a connection.
     pub(crate) fn was_connected(&self) -> bool {
-        self.known().state.identity().is_some()
+        lock(&self.known).state.identity().is_some()
     }
 
     /// When it was last started again, as far as that is known.
     pub(crate) fn restarted_at(&self) -> Option<Instant> {
-        self.known().state.restarted_at()
+        lock(&self.known).state.restarted_at()
     }
 
     /// Applies an event, and acts on a new condition.
     fn change<T>(self: &Arc<Self>, event: impl FnOnce(&mut Known) -> T) -> T {
-        let (mut known, server) = (self.known(), &self.connector.target);
+        let (mut known, server) = (lock(&self.known), &self.connector.target);
         let before = known.state.condition().clone();
         let outcome = event(&mut known);
         let after = known.state.condition();
@@ -367,21 +362,6 @@ impl Server {
         drop(known);
         probes::recover(self);
         outcome
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Examiner for Arc<Server> {
-    fn examine(&self, live: &Arc<OpenConnection>, progress: u64, deadline: Instant) {
-        probes::examine(self, live, progress, deadline);
-    }
-
-    fn timed_out(&self, is_silent: bool) {
-        let fault = RequestError::TimedOut(self.timeout);
-        if is_silent { self.failed(&fault) } else { metrics::failed(&self.connector.target, &fault) }
     }
 }
 

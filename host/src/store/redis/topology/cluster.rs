@@ -1,6 +1,7 @@
 //! The nodes of a cluster: which they are, and the map of their slots.
 
 use std::collections::{HashMap, HashSet};
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
@@ -12,7 +13,8 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::replica_set::{ReplicaServers, ReplicaSet};
+use super::replica_set::ReplicaSet;
+use super::shard_members::NodeLine;
 use super::slots::{Shard, SlotMap, shards, slot};
 use crate::store::address::Endpoint;
 use crate::store::home::Home;
@@ -20,7 +22,8 @@ use crate::store::redis::connection::Path;
 use crate::store::redis::connection::connector::{Connector, Purpose};
 use crate::store::redis::connection::identity::{Members, NodeIds};
 use crate::store::redis::connection::request_error::{ANNOUNCE, RequestError, lines};
-use crate::store::redis::server::{ADDRESS_CHECK, Authority, Server};
+use crate::store::redis::server::probes::ADDRESS_CHECK;
+use crate::store::redis::server::{Authority, Server};
 use crate::util::lock;
 
 /// The shortest time between two refreshes of the map.
@@ -39,7 +42,7 @@ struct Inner {
     map: RwLock<SlotMap>,
     nodes: Mutex<HashMap<Endpoint, Arc<Server>>>,
     /// Separate from the nodes above: their connections allow reads from a replica.
-    replicas: Mutex<ReplicaServers>,
+    replicas: Mutex<HashMap<Endpoint, Arc<Server>>>,
     /// For each path, because the runtime of the shared one may be blocked.
     refreshing: [AtomicBool; 2],
     /// Whether no node answered the last refresh.
@@ -102,7 +105,7 @@ impl Cluster {
 
     /// Whether the store's address names this node.
     pub(super) fn is_seed(&self, node: &Server) -> bool {
-        node.connector().endpoint().is_some_and(|endpoint| self.0.seeds.contains(endpoint))
+        node.connector.endpoint().is_some_and(|endpoint| self.0.seeds.contains(endpoint))
     }
 
     /// A node that can be asked for the map before there is one.
@@ -129,21 +132,17 @@ impl Cluster {
         node
     }
 
+    /// How many requests were redirected.
     pub(super) fn redirections(&self) -> u64 {
         self.0.redirections.load(Ordering::SeqCst)
     }
 
+    /// The node that a request for the slot of a key was last redirected to, if that was after this many [`Self::redirections`].
     pub(super) fn redirected_since(&self, key: &str, redirections: u64) -> Option<Arc<Server>> {
         if self.redirections() == redirections {
             return None;
         }
         lock(&self.0.redirected).get(&slot(key)).filter(|(number, _)| *number > redirections)?.1.upgrade()
-    }
-
-    /// All primaries, after a refresh of the map.
-    pub(crate) async fn primaries(&self, deadline: Instant) -> Result<Vec<Arc<Server>>, RequestError> {
-        self.refresh(deadline).await?;
-        Ok(self.map().primaries())
     }
 
     /// All primaries, as far as known.
@@ -158,7 +157,7 @@ impl Cluster {
             let refresh = move || cluster.upgrade().into_iter().for_each(|inner| Self(inner, Path::Renewals).request_refresh());
             Server::new(self.0.connector.to(endpoint.clone()), self.0.timeout, Authority::Cluster(Box::new(refresh)))
         };
-        self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner).entry(endpoint.clone()).or_insert_with(new).clone()
+        lock(&self.0.nodes).entry(endpoint.clone()).or_insert_with(new).clone()
     }
 
     /// Records that a slot has moved, and refreshes the map in the background, because slots seldom move alone.
@@ -189,14 +188,20 @@ impl Cluster {
         if self.1.of(&self.0.refreshing).swap(true, Ordering::AcqRel) {
             return;
         }
-        let refreshing = MapRefresh { cluster: self.clone(), answered: false };
+        // The refresh, or the pause after it, ends if its home moves or ends; then others may refresh.
+        let mut refreshing = DropGuard::new((self.clone(), false), |(Self(inner, path), is_answered)| {
+            path.of(&inner.refreshing).store(false, Ordering::Release);
+            if !is_answered {
+                // Callers that wait for the result have to refresh again.
+                inner.changes.send_replace(());
+            }
+        });
         self.1.spawn_for_all(self.home(), async move {
-            let mut refreshing = refreshing;
-            let deadline = Instant::now() + refreshing.cluster.0.timeout;
-            if let Err(fault) = refreshing.cluster.refresh(deadline).await {
+            let (cluster, is_answered) = &mut *refreshing;
+            if let Err(fault) = cluster.refresh(Instant::now() + cluster.0.timeout).await {
                 tracing::debug!(?fault, "no node of the cluster returned the map of slots");
             }
-            refreshing.answered = true;
+            *is_answered = true;
             // During a failover every request asks for a refresh, and the nodes have other work to do.
             sleep(REST).await;
         });
@@ -225,12 +230,12 @@ impl Cluster {
         let asked = nodes.into_iter().map(async |node| {
             let reply = node.connect(self.1, deadline).await?.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?;
             // A node can be reset and join another cluster while it is connected.
-            let ids = self.0.members.admit(&node.connector().target, &reply).inspect_err(|fault| {
+            let ids = self.0.members.admit(&node.connector.target, &reply).inspect_err(|fault| {
                 if matches!(fault, RequestError::Unreachable(_)) {
                     node.reconnect();
                 }
             })?;
-            Ok((shards(reply, node.connector().endpoint())?, ids))
+            Ok((shards(&reply, node.connector.endpoint())?, ids))
         });
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut failed = RequestError::Unreachable("no node is known".into());
@@ -246,25 +251,20 @@ impl Cluster {
     }
 
     fn apply(&self, (shards, ids): (Vec<Shard>, NodeIds), asked: Instant) {
-        let mut known_replicas = self.0.replicas.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known_replicas = lock(&self.0.replicas);
         if self.map().is_newer_than(asked) {
             return;
         }
         self.0.members.replace(ids);
-        let new = |endpoint| Server::new(self.0.connector.to_replica(endpoint), self.0.timeout, Authority::None);
-        let fresh = SlotMap::from_shards(
-            shards,
-            asked,
-            &self.map(),
-            |primary| self.node(primary),
-            |replica| known_replicas.get(replica, new),
-        );
+        let replica = |endpoint: &Endpoint| {
+            let new = || Server::new(self.0.connector.to_replica(endpoint.clone()), self.0.timeout, Authority::None);
+            known_replicas.entry(endpoint.clone()).or_insert_with(new).clone()
+        };
+        let fresh = SlotMap::from_shards(shards, asked, &self.map(), |primary| self.node(primary), replica);
         let (primaries, replicas) = (fresh.primaries(), fresh.replicas());
         // Nodes that are no longer needed are dropped, so that there is only one for each address and role.
-        known_replicas.retain(|known| replicas.iter().any(|replica| Arc::ptr_eq(replica, known)));
-        let mut nodes = self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner);
-        nodes.retain(|_, known| primaries.iter().any(|primary| Arc::ptr_eq(primary, known)));
-        drop(nodes);
+        known_replicas.retain(|_, known| replicas.iter().any(|replica| Arc::ptr_eq(replica, known)));
+        lock(&self.0.nodes).retain(|_, known| primaries.iter().any(|primary| Arc::ptr_eq(primary, known)));
         *self.0.map.write().unwrap_or_else(PoisonError::into_inner) = fresh;
         drop(known_replicas);
         self.0.changes.send_replace(());
@@ -282,8 +282,7 @@ impl Cluster {
     async fn named_by_seeds(&self, is_gone: bool) -> Option<NodeIds> {
         let ask_all = async |connector: &Connector| {
             let purpose = Purpose { is_probe: true, ..Purpose::default() };
-            let ask =
-                async |seed: &Endpoint| Some(connector.to(seed.clone()).connect(&purpose).await.ok()?.identity().nodes.clone());
+            let ask = async |seed: &Endpoint| Some(connector.to(seed.clone()).connect(&purpose).await.ok()?.identity.nodes);
             join_all(self.0.seeds.iter().map(ask)).await
         };
         if let Some(own) = ask_all(&self.0.connector).await.into_iter().flatten().next() {
@@ -335,22 +334,6 @@ async fn follow_seeds(cluster: Weak<Inner>) {
     }
 }
 
-/// A refresh in the background, or the pause after it. It ends if its home moves or ends; then others may refresh.
-struct MapRefresh {
-    cluster: Cluster,
-    answered: bool,
-}
-
-impl Drop for MapRefresh {
-    fn drop(&mut self) {
-        self.cluster.1.of(&self.cluster.0.refreshing).store(false, Ordering::Release);
-        if !self.answered {
-            // Callers that wait for the result have to refresh again.
-            self.cluster.0.changes.send_replace(());
-        }
-    }
-}
-
 /// The share of the time for connecting that is left for asking nodes for their announced addresses: one part in this many.
 const SHARE: u32 = 8;
 
@@ -391,24 +374,20 @@ async fn check_announced_addresses(
 /// The address by which a primary was reached, and the one that it announces to clients.
 async fn announced_address(node: &Server, deadline: Instant) -> Result<(Endpoint, Endpoint), RequestError> {
     let unknown = || RequestError::Unexpected("the node does not report its address".into());
-    let asked = node.connector().endpoint().ok_or_else(unknown)?;
+    let asked = node.connector.endpoint().ok_or_else(unknown)?;
     // A node that has answered has an open connection.
     let live = node.open(Path::Shared).ok_or_else(unknown)?;
     let nodes = lines(&live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await?, "a list of nodes")?;
     let me = myself(&nodes).ok_or_else(unknown)?;
     // Only `CLUSTER SLOTS` has the names for clients, which may differ.
-    let shards = shards(live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, Some(asked))?;
+    let shards = shards(&live.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?, Some(asked))?;
     let mine = shards.into_iter().find(|shard| shard.id == me).ok_or_else(unknown)?;
     Ok((asked.clone(), mine.primary))
 }
 
 /// The id of the node that sent this reply to `CLUSTER NODES`.
 fn myself(nodes: &str) -> Option<&str> {
-    nodes.lines().find_map(|line| {
-        let mut words = line.split_ascii_whitespace();
-        let (id, flags) = (words.next()?, words.nth(1)?);
-        flags.split(',').any(|flag| flag == "myself").then_some(id)
-    })
+    nodes.lines().filter_map(NodeLine::parse).find(|node| node.has_flag("myself")).map(|node| node.id)
 }
 
 #[cfg(test)]

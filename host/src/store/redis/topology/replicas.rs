@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::Topology;
+use super::cluster::Cluster;
 use super::poll::Poll;
 use super::survey::Surveyor;
 use crate::clock::after;
@@ -34,7 +35,7 @@ impl RedisReplicas {
     /// Keeps a waiter's knowledge of the replicas recent, so that its hand-off needs no question.
     pub(crate) fn while_waiting(&self, lock: &LockKeys) {
         let primary = self.topology.owner(lock.key());
-        if primary.survey().state().rounds(self.topology.path()).said.is_some() {
+        if primary.survey.state().rounds(self.topology.path()).said.is_some() {
             self.accompany(&primary, primary.number(self.topology.path()), false);
         }
     }
@@ -42,7 +43,7 @@ impl RedisReplicas {
     /// Asks the primary for its replicas at the same time as a request, if that is due.
     fn accompany(&self, primary: &Arc<Server>, connection: u64, is_strict: bool) {
         let path = self.topology.path();
-        if primary.survey().state().is_due(primary, path, connection, is_strict, Instant::now()) && primary.open(path).is_some() {
+        if primary.survey.state().is_due(primary, path, connection, is_strict, Instant::now()) && primary.open(path).is_some() {
             self.surveyor(primary).request_round(None, None);
         }
     }
@@ -58,7 +59,8 @@ impl Replicas for RedisReplicas {
         if path == Path::Locks {
             primary.keep_locks_apart();
         }
-        let route = Route { connection: primary.number(path), redirections: self.topology.redirections() };
+        let route =
+            Route { connection: primary.number(path), redirections: self.topology.cluster().map_or(0, Cluster::redirections) };
         self.accompany(&primary, route.connection, demand.is_strict);
         // The map of a cluster then travels at the same time as the request.
         if let (true, Topology::Many(cluster)) = (demand.is_strict, &self.topology)
@@ -74,12 +76,12 @@ impl Replicas for RedisReplicas {
     fn is_alone(&self, lock: &LockKeys, route: Route) -> bool {
         let (primary, path) = (self.topology.owner(lock.key()), self.topology.path());
         primary.number(path) == route.connection
-            && self.topology.redirected_since(lock.key(), route.redirections).is_none()
-            && primary.survey().state().is_alone(&primary, path, route.connection, Instant::now())
+            && self.topology.cluster().is_none_or(|cluster| cluster.redirected_since(lock.key(), route.redirections).is_none())
+            && primary.survey.state().is_alone(&primary, path, route.connection, Instant::now())
     }
 
     fn awaited(&self, lock: &LockKeys) -> String {
-        self.topology.owner(lock.key()).survey().state().awaited(Instant::now())
+        self.topology.owner(lock.key()).survey.state().awaited(Instant::now())
     }
 
     fn confirmations(&self) -> Reply<'_, Vec<(String, Confirmation)>> {

@@ -4,6 +4,8 @@
 //! began. These requests share one `WAIT`, which blocks and therefore has its own connection. Where `WAIT` cannot be used, the replicas
 //! are asked for their offsets. Nothing is sent while no lock is used.
 
+use std::collections::HashMap;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::replica_set::{DUE, ReplicaList, ReplicaServers, ReplicaSet};
+use super::replica_set::{DUE, ReplicaList, ReplicaSet};
 use super::replication::{Follower, Replication};
 use super::roster::{Count, MOST_AGE, PATIENCE, RECENTLY_LEFT, REST, Roster, Shown};
 use super::shortcut::Shortcut;
@@ -24,7 +26,7 @@ use crate::store::redis::connection::identity::ServerKind;
 use crate::store::redis::connection::request_error::{RequestError, lines};
 use crate::store::redis::connection::{OpenConnection, Path};
 use crate::store::redis::sentinel::reply::{Backing, PrimaryStatus, primary_status};
-use crate::store::redis::server::{Authority, Server};
+use crate::store::redis::server::{Authority, Server, probes};
 use crate::store::redis::{metrics, scripts};
 use crate::store::{Confirmation, Demand, Quorum};
 use crate::util::lock;
@@ -53,7 +55,8 @@ pub(super) struct State {
     pub(super) shortcut: Shortcut,
     /// When the statement that the roster has was asked for.
     stated_at: Option<Instant>,
-    replicas: ReplicaServers,
+    /// A server that is still a replica after a refresh keeps its connections.
+    replicas: HashMap<Endpoint, Arc<Server>>,
     /// For each path, because the runtime of the shared one may be blocked.
     rounds: [Rounds; 2],
     sentinels: SentinelView,
@@ -256,10 +259,6 @@ impl State {
 }
 
 impl Surveyor {
-    fn survey(&self) -> &Survey {
-        self.primary.survey()
-    }
-
     /// Asks for a round that begins after this call, and returns its number. It waits for as many replicas as `demand` needs.
     pub(super) fn request_round(&self, demand: Option<Demand>, lock: Option<&LockKeys>) -> u64 {
         self.request(|wanted, in_service| {
@@ -278,14 +277,14 @@ impl Surveyor {
     /// Asks the cluster or the Sentinels for the replicas sooner than that is due.
     pub(super) fn doubt_list(&self, now: Instant) {
         match &self.topology {
-            Topology::One(_) => self.ask_sentinels_after(DOUBTING, true, &mut self.survey().state(), now),
+            Topology::One(_) => self.ask_sentinels_after(DOUBTING, true, &mut self.primary.survey.state(), now),
             Topology::Many(cluster) => cluster.request_refresh(),
         }
     }
 
     /// Finds out how the replicas confirm ordinary locks. `None` if the primary does not say in time.
     pub(super) async fn confirmation(&self) -> Option<Confirmation> {
-        let (survey, mut changes, path) = (self.survey(), self.survey().changes(), self.topology.path());
+        let (survey, mut changes, path) = (&self.primary.survey, self.primary.survey.changes(), self.topology.path());
         let settled = async {
             // The first round finds the replicas, and the second tries `WAIT`.
             for attempt in 1.. {
@@ -303,7 +302,7 @@ impl Surveyor {
 
     /// `want` also gets the number of replicas in service.
     fn request(&self, want: impl FnOnce(&mut Wanted, usize)) -> u64 {
-        let (path, mut state) = (self.topology.path(), self.survey().state());
+        let (path, mut state) = (self.topology.path(), self.primary.survey.state());
         let in_service = state.count(&self.primary, Instant::now()).in_service;
         let rounds = state.rounds_mut(path);
         want(rounds.wanted.get_or_insert_default(), in_service);
@@ -311,19 +310,40 @@ impl Surveyor {
         // A runtime that has shut down drops the task at once, and that locks the mutex.
         drop(state);
         if !has_task {
-            let task = RoundsTask { surveyor: self.clone(), is_done: false };
+            let task = self.clone().perform_rounds();
             if Handle::try_current().is_ok() {
-                path.spawn_for_all(self.topology.home(), task.run());
+                path.spawn_for_all(self.topology.home(), task);
             }
         }
         round
+    }
+
+    /// Performs rounds for as long as they are wanted. The task is dropped if its home moves or ends; then callers ask again.
+    fn perform_rounds(self) -> impl Future<Output = ()> {
+        let surveyor = DropGuard::new(self, |surveyor| {
+            let mut state = surveyor.primary.survey.state();
+            let rounds = state.rounds_mut(surveyor.topology.path());
+            (rounds.has_task, rounds.is_opening) = (false, false);
+            drop(state);
+            surveyor.primary.survey.changed.send_replace(());
+        });
+        async move {
+            loop {
+                // The other callers that are ready join this round.
+                yield_now().await;
+                if !surveyor.round().await {
+                    break;
+                }
+            }
+            DropGuard::dismiss(surveyor);
+        }
     }
 
     /// Performs the next round, and returns false if none is wanted.
     async fn round(&self) -> bool {
         let (path, asked) = (self.topology.path(), Instant::now());
         let (round, wanted, waits) = {
-            let mut state = self.survey().state();
+            let mut state = self.primary.survey.state();
             let (is_whole, can_wait) = (state.roster.is_whole(), state.can_wait(asked));
             let rounds = state.rounds_mut(path);
             let Some(mut wanted) = rounds.wanted.take() else {
@@ -341,7 +361,7 @@ impl Surveyor {
             (round, wanted, waits)
         };
         let answered = self.ask_primary(&wanted, waits, asked + self.timeout).await;
-        let mut state = self.survey().state();
+        let mut state = self.primary.survey.state();
         let rounds = state.rounds_mut(path);
         (rounds.ended, rounds.is_opening) = (round, false);
         let acks = answered.as_ref().ok().and_then(|(_, outcome)| outcome.acks);
@@ -350,10 +370,10 @@ impl Surveyor {
         }
         match answered {
             Ok((live, outcome)) => self.record(&mut state, &live, outcome, round, asked),
-            Err(fault) => tracing::debug!(server = %self.primary.connector().target, ?fault, "no report on replication"),
+            Err(fault) => tracing::debug!(server = %self.primary.connector.target, ?fault, "no report on replication"),
         }
         drop(state);
-        self.survey().changed.send_replace(());
+        self.primary.survey.changed.send_replace(());
         true
     }
 
@@ -418,7 +438,7 @@ impl Surveyor {
             return Some(own);
         }
         let is_first = {
-            let mut state = self.survey().state();
+            let mut state = self.primary.survey.state();
             let rounds = state.rounds_mut(path);
             rounds.is_opening = !rounds.is_impaired;
             rounds.is_opening
@@ -473,7 +493,7 @@ impl Surveyor {
         if let Topology::Many(cluster) = &self.topology
             && let Some((replicas, listed_at)) = cluster.replicas_of(&self.primary)
         {
-            state.roster.record_list(&replicas.iter().filter_map(|replica| replica.connector().endpoint()), listed_at);
+            state.roster.record_list(&replicas.iter().filter_map(|replica| replica.connector.endpoint()), listed_at);
             if !state.roster.is_whole() && asked > listed_at + DUE {
                 cluster.request_refresh();
             }
@@ -483,18 +503,19 @@ impl Surveyor {
             let (run_id, has_sentinels) = (live.identity().required_run_id(), self.primary.sentinels().is_some());
             list.record_statement(run_id, said, asked, has_sentinels, &mut |address| self.replica_at(address, replicas));
         }
-        replicas.retain(|replica| list.has(replica) || replica.connector().endpoint().is_some_and(|address| roster.has(address)));
+        replicas.retain(|address, replica| list.has(replica) || roster.has(address));
     }
 
-    fn replica_at(&self, address: &Endpoint, known: &mut ReplicaServers) -> Arc<Server> {
-        known.get(address, |address| Server::new(self.primary.connector().to(address), self.timeout, Authority::None))
+    fn replica_at(&self, address: &Endpoint, known: &mut HashMap<Endpoint, Arc<Server>>) -> Arc<Server> {
+        let new = || Server::new(self.primary.connector.to(address.clone()), self.timeout, Authority::None);
+        known.entry(address.clone()).or_insert_with(new).clone()
     }
 
     fn report_confirmation(&self, state: &mut State, now: Instant) {
         if let Some(confirmation) = state.confirmation(self.topology.path(), now)
             && state.confirmation.replace(confirmation) != Some(confirmation)
         {
-            metrics::confirmation(&self.primary.connector().target, confirmation);
+            metrics::confirmation(&self.primary.connector.target, confirmation);
         }
     }
 
@@ -508,7 +529,7 @@ impl Surveyor {
         if state.roster.doubts_primary(now) && state.primary_doubted_at.is_none_or(|doubted| now >= doubted + PATIENCE) {
             state.primary_doubted_at = Some(now);
             match &self.topology {
-                Topology::One(_) => self.primary.check_address(),
+                Topology::One(_) => _ = Path::Renewals.spawn(probes::check_address(Arc::clone(&self.primary))),
                 Topology::Many(cluster) => cluster.request_refresh(),
             }
         }
@@ -536,11 +557,11 @@ impl Surveyor {
             answer => answer,
         };
         let shown = answer.map_or_else(|fault| shown_by(&fault), |own| Shown::of(&own, &stream));
-        let (mut state, now) = (self.survey().state(), Instant::now());
+        let (mut state, now) = (self.primary.survey.state(), Instant::now());
         state.roster.record_answer(&address, shown, asked, now);
         self.report_confirmation(&mut state, now);
         drop(state);
-        self.survey().changed.send_replace(());
+        self.primary.survey.changed.send_replace(());
     }
 
     async fn ask_sentinels(self, is_doubted: bool, asked: Instant) {
@@ -548,7 +569,7 @@ impl Surveyor {
             Some((sentinels, live)) => Some((sentinels, sentinels.reports().await, live)),
             None => None,
         };
-        let (mut state, mut is_replaced) = (self.survey().state(), false);
+        let (mut state, mut is_replaced) = (self.primary.survey.state(), false);
         state.sentinels.is_asked = false;
         if let Some((sentinels, reports, live)) = answer.filter(|(.., live)| !live.is_closed()) {
             let backing = reports.as_ref().ok().and_then(|reports| sentinels.backing(reports, &live));
@@ -569,7 +590,7 @@ impl Surveyor {
             // The next connection may lead to the new primary.
             self.primary.reconnect();
         }
-        self.survey().changed.send_replace(());
+        self.primary.survey.changed.send_replace(());
     }
 }
 
@@ -583,37 +604,5 @@ fn shown_by(fault: &RequestError) -> Shown {
         RequestError::Unreachable(_) | RequestError::Lost(_) | RequestError::TimedOut(_) => Shown::Silent,
         _ if fault.may_pass() => Shown::Silent,
         _ => Shown::Hidden,
-    }
-}
-
-/// Performs the rounds of a path for as long as they are wanted. It is dropped if its home moves or ends; then callers ask again.
-struct RoundsTask {
-    surveyor: Surveyor,
-    is_done: bool,
-}
-
-impl RoundsTask {
-    async fn run(mut self) {
-        loop {
-            // The other callers that are ready join this round.
-            yield_now().await;
-            if !self.surveyor.round().await {
-                self.is_done = true;
-                return;
-            }
-        }
-    }
-}
-
-impl Drop for RoundsTask {
-    fn drop(&mut self) {
-        if !self.is_done {
-            let survey = self.surveyor.survey();
-            let mut state = survey.state();
-            let rounds = state.rounds_mut(self.surveyor.topology.path());
-            (rounds.has_task, rounds.is_opening) = (false, false);
-            drop(state);
-            survey.changed.send_replace(());
-        }
     }
 }
