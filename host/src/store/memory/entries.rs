@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
-use super::expiring::{Expiring, Slot};
+use super::expiring::{Expiring, end_of};
 use crate::clock::{Millis, after, micros, millis};
 use crate::envelope::ClaimMark::{Touched, Voided};
 use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Envelope, PayloadKind, Tag, TagState, has_no_value, tags};
@@ -17,7 +17,7 @@ use crate::store::{
 /// All entries, and their clock.
 #[derive(Debug)]
 pub(super) struct Entries {
-    kept: Expiring<Bytes>,
+    pub(super) kept: Expiring<Bytes>,
     /// An instant, and the time at that instant in milliseconds since 1970. A paused clock pauses this one too.
     epoch: (Instant, u64),
 }
@@ -41,13 +41,8 @@ impl Entries {
         self.kept.get(key, now).map(|slot| slot.value.clone())
     }
 
-    pub(super) fn slot(&self, key: &str, now: Instant) -> Option<&Slot<Bytes>> {
-        self.kept.get(key, now)
-    }
-
     pub(super) fn set(&mut self, entry: &Entry, expire: Option<Millis>, now: Instant) {
-        let ends = expire.map(|time| after(now, time.duration()));
-        self.kept.insert(&entry.key, entry.bytes.clone(), ends, now);
+        self.kept.insert(&entry.key, entry.bytes.clone(), end_of(expire, now), now);
     }
 
     /// See [`crate::store::EntryStore::increment`]. `None` if the entry or the sum is not a number of 64 bits.
@@ -144,10 +139,6 @@ impl Entries {
         Some(Deleted { counts: !has_no_value(&value), claimed: head.is_some_and(|head| head.claim.is_some()) })
     }
 
-    pub(super) fn keys(&self, prefix: &str, from: Option<&str>, most: usize) -> Vec<String> {
-        self.kept.keys(prefix, from, most)
-    }
-
     /// See [`crate::store::EntryStore::claim`].
     pub(super) fn claim(&mut self, key: &str, request: &ClaimRequest, now: Instant) -> ClaimOutcome {
         let time = self.millis(now);
@@ -211,15 +202,13 @@ impl Entries {
         };
         if !fits {
             // The value may be stored already, if the reply to the first request was lost.
-            let same = |stored: &Bytes| is_same(stored, &request.entry.bytes);
-            return stored.is_some_and(same);
+            return stored.is_some_and(|stored| is_same(stored, &request.entry.bytes));
         }
         let mut bytes = request.entry.bytes.clone();
         if let (Some(due), Some(head)) = (request.due, EntryHeader::read(&bytes)) {
             bytes = moved(&bytes, EntryHeader { expires: Some(self.millis(now).saturating_add(due.millis())), ..head });
         }
-        let ends = request.kept.map(|time| after(now, time.duration()));
-        self.kept.insert(&request.entry.key, bytes, ends, now);
+        self.kept.insert(&request.entry.key, bytes, end_of(request.kept, now), now);
         true
     }
 
@@ -319,12 +308,6 @@ impl Entries {
     fn micros(&self, now: Instant) -> u64 {
         let began = self.epoch.1.saturating_mul(1_000);
         began.saturating_add(micros(now.saturating_duration_since(self.epoch.0)))
-    }
-
-    /// How many entries there are, including expired ones.
-    #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
-        self.kept.len()
     }
 }
 

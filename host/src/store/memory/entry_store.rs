@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::expiring::Slot;
-use super::{BATCH, MemoryStore, open};
+use super::{BATCH, MemoryStore};
 use crate::clock::Millis;
 use crate::envelope::{Tag, tags};
 use crate::error::{Corrupt, Error};
@@ -20,16 +20,17 @@ use crate::store::{
     IncrementRequest, InvalidationListener, Notification, ReadLimit, ReadOutcome, Reply, SwapRequest, TagRequest, TagVersion,
     TakeRequest, TouchOutcome, TouchRequest, Tracking, Ttl, Watch,
 };
+use crate::util::lock;
 
 impl EntryStore for MemoryStore {
     fn get<'a>(&'a self, key: &'a str) -> Reply<'a, Option<Bytes>> {
-        Box::pin(async move { Ok(open(&self.entries).get(key, Instant::now())) })
+        Box::pin(async move { Ok(lock(&self.entries).get(key, Instant::now())) })
     }
 
     fn get_many<'a>(&'a self, keys: &'a [String], limit: ReadLimit<'a>) -> Reply<'a, Vec<ReadOutcome>> {
         Box::pin(async move {
             let now = Instant::now();
-            let entries = open(&self.entries);
+            let entries = lock(&self.entries);
             Ok(keys.iter().enumerate().map(|(position, key)| limit.apply(position, entries.get(key, now))).collect())
         })
     }
@@ -37,7 +38,7 @@ impl EntryStore for MemoryStore {
     fn set<'a>(&'a self, entries: &'a [Entry], expire: Option<Millis>) -> Reply<'a, ()> {
         Box::pin(async move {
             let now = Instant::now();
-            let mut kept = open(&self.entries);
+            let mut kept = lock(&self.entries);
             for entry in entries {
                 kept.set(entry, expire, now);
             }
@@ -48,14 +49,14 @@ impl EntryStore for MemoryStore {
     fn increment<'a>(&'a self, request: &'a IncrementRequest<'a>) -> Reply<'a, Option<i64>> {
         // A swap changes counters in envelopes, which costs no round trip here.
         let IncrementRequest { key, by, counter: Counter::Bare, kept } = *request else { return Box::pin(async { Ok(None) }) };
-        Box::pin(async move { Ok(open(&self.entries).increment(key, by, kept, Instant::now())) })
+        Box::pin(async move { Ok(lock(&self.entries).increment(key, by, kept, Instant::now())) })
     }
 
     fn swap<'a>(&'a self, requests: &'a [SwapRequest<'a>]) -> Reply<'a, Vec<usize>> {
         Box::pin(async move {
             let mut conflicts = Vec::new();
             for (position, request) in requests.iter().enumerate() {
-                let was_claimed = request.if_held.is_none().then(|| open(&self.entries).swap(*request, Instant::now()));
+                let was_claimed = request.if_held.is_none().then(|| lock(&self.entries).swap(*request, Instant::now()));
                 match was_claimed.flatten() {
                     Some(true) => _ = self.watches.notify(request.key, &Notification::Doubt),
                     Some(false) => {}
@@ -67,23 +68,23 @@ impl EntryStore for MemoryStore {
     }
 
     fn touch<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome> {
-        Box::pin(async move { Ok(open(&self.entries).touch(key, request, Instant::now())) })
+        Box::pin(async move { Ok(lock(&self.entries).touch(key, request, Instant::now())) })
     }
 
     fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
         Box::pin(async move {
-            open(&self.entries).take(key, request, Instant::now()).ok_or_else(|| Corrupt::Foreign { key: key.to_owned() }.into())
+            lock(&self.entries).take(key, request, Instant::now()).ok_or_else(|| Corrupt::Foreign { key: key.to_owned() }.into())
         })
     }
 
     fn claim<'a>(&'a self, keys: &'a [&'a str], request: &'a ClaimRequest) -> BoxFuture<'a, Vec<Result<ClaimOutcome, Error>>> {
-        Box::pin(async move { keys.iter().map(|key| Ok(open(&self.entries).claim(key, request, Instant::now()))).collect() })
+        Box::pin(async move { keys.iter().map(|key| Ok(lock(&self.entries).claim(key, request, Instant::now()))).collect() })
     }
 
     fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
         Box::pin(async move {
             let fill = |request: &FillRequest| {
-                let filled = request.if_current.is_empty() && open(&self.entries).fill(request, Instant::now());
+                let filled = request.if_current.is_empty() && lock(&self.entries).fill(request, Instant::now());
                 if filled {
                     self.watches.notify(&request.entry.key, &Notification::Doubt);
                 }
@@ -94,12 +95,12 @@ impl EntryStore for MemoryStore {
     }
 
     fn renew_claim<'a>(&'a self, renewal: ClaimRenewal<'a>) -> Reply<'a, bool> {
-        Box::pin(async move { Ok(open(&self.entries).prolong(renewal, Instant::now())) })
+        Box::pin(async move { Ok(lock(&self.entries).prolong(renewal, Instant::now())) })
     }
 
     fn release_claim<'a>(&'a self, release: ClaimRelease<'a>) -> Reply<'a, bool> {
         Box::pin(async move {
-            let abandoned = open(&self.entries).abandon(release, Instant::now());
+            let abandoned = lock(&self.entries).abandon(release, Instant::now());
             if abandoned.is_some() {
                 self.watches.notify(release.key, &Notification::Doubt);
             }
@@ -116,12 +117,12 @@ impl EntryStore for MemoryStore {
     }
 
     fn ttl_and_tags<'a>(&'a self, key: &'a str) -> Reply<'a, (Ttl, Vec<Tag>)> {
-        Box::pin(async move { Ok(open(&self.entries).left(key, Instant::now())) })
+        Box::pin(async move { Ok(lock(&self.entries).left(key, Instant::now())) })
     }
 
     fn discard<'a>(&'a self, DiscardRequest { key, seen, unless_current }: DiscardRequest<'a>) -> Reply<'a, ()> {
         Box::pin(async move {
-            if unless_current.is_none() && open(&self.entries).discard(key, seen, Instant::now()).is_some_and(|was| was.claimed) {
+            if unless_current.is_none() && lock(&self.entries).discard(key, seen, Instant::now()).is_some_and(|was| was.claimed) {
                 self.watches.notify(key, &Notification::Doubt);
             }
             Ok(())
@@ -131,13 +132,13 @@ impl EntryStore for MemoryStore {
     fn tag<'a>(&'a self, tags: &'a [TagRequest]) -> Reply<'a, Vec<TagVersion>> {
         Box::pin(async move {
             let now = Instant::now();
-            let mut entries = open(&self.entries);
+            let mut entries = lock(&self.entries);
             Ok(tags.iter().map(|tag| entries.tag(tag, now)).collect())
         })
     }
 
     fn invalidate<'a>(&'a self, tag: &'a str) -> Reply<'a, bool> {
-        Box::pin(async move { Ok(open(&self.entries).invalidate(tag, Instant::now())) })
+        Box::pin(async move { Ok(lock(&self.entries).invalidate(tag, Instant::now())) })
     }
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> Reply<'a, u64> {
@@ -150,7 +151,22 @@ impl EntryStore for MemoryStore {
         _hint: &'a Glob,
         chosen: &'a (dyn Fn(&str) -> bool + Send + Sync),
     ) -> Reply<'a, u64> {
-        Box::pin(async move { Ok(self.delete_chosen(prefix, chosen).await) })
+        Box::pin(async move {
+            let (mut deleted, mut from) = (0, None);
+            loop {
+                let mut batch = lock(&self.entries).kept.keys(prefix, from.as_deref(), BATCH);
+                let Some(last) = batch.last().cloned() else { return Ok(deleted) };
+                batch.retain(|key| key.get(prefix.len()..).is_some_and(chosen));
+                let (tags, entries): (Vec<_>, Vec<_>) =
+                    batch.into_iter().partition(|key| key.get(prefix.len()..).is_some_and(is_tag));
+                deleted += self.delete_all(&entries);
+                for tag in &tags {
+                    lock(&self.entries).end(tag, Instant::now());
+                }
+                from = Some(last);
+                tokio::task::yield_now().await;
+            }
+        })
     }
 
     fn scan<'a>(&'a self, which: Browse<'a>, report: ScanCallback<'a>) -> Reply<'a, ()> {
@@ -160,11 +176,11 @@ impl EntryStore for MemoryStore {
             loop {
                 let seen: Vec<_> = {
                     let now = Instant::now();
-                    let entries = open(&self.entries);
-                    let batch = entries.keys(prefix, from.as_deref(), BATCH);
+                    let entries = lock(&self.entries);
+                    let batch = entries.kept.keys(prefix, from.as_deref(), BATCH);
                     let Some(last) = batch.last().cloned() else { return Ok(()) };
                     from = Some(last);
-                    let there = |key: String| Some((entries.slot(&key, now)?, key));
+                    let there = |key: String| Some((entries.kept.get(&key, now)?, key));
                     let there = batch.into_iter().filter(|key| key.get(prefix.len()..).is_some_and(chosen)).filter_map(there);
                     there.map(|(slot, key)| ScannedEntry { key, about: (closely > 0).then(|| details(slot, now)) }).collect()
                 };
@@ -184,35 +200,16 @@ impl EntryStore for MemoryStore {
 
 impl MemoryStore {
     /// Deletes entries, and notifies the watches of those that were being computed.
-    pub(super) fn delete_all(&self, keys: &[String]) -> u64 {
+    fn delete_all(&self, keys: &[String]) -> u64 {
         let now = Instant::now();
         let deleted: Vec<_> = {
-            let mut entries = open(&self.entries);
+            let mut entries = lock(&self.entries);
             keys.iter().filter_map(|key| entries.delete(key, now).map(|was| (key, was))).collect()
         };
         deleted.iter().filter(|(_, was)| was.claimed).for_each(|(key, _)| {
             self.watches.notify(key, &Notification::Doubt);
         });
         deleted.iter().map(|(_, was)| u64::from(was.counts)).sum()
-    }
-
-    /// See [`crate::store::EntryStore::delete_matching`].
-    pub(super) async fn delete_chosen(&self, prefix: &str, chosen: &(dyn Fn(&str) -> bool + Send + Sync)) -> u64 {
-        let mut deleted = 0;
-        let mut from = None;
-        loop {
-            let mut batch = open(&self.entries).keys(prefix, from.as_deref(), BATCH);
-            let Some(last) = batch.last().cloned() else { return deleted };
-            batch.retain(|key| key.get(prefix.len()..).is_some_and(chosen));
-            let (tags, entries): (Vec<_>, Vec<_>) =
-                batch.into_iter().partition(|key| key.get(prefix.len()..).is_some_and(is_tag));
-            deleted += self.delete_all(&entries);
-            for tag in &tags {
-                open(&self.entries).end(tag, Instant::now());
-            }
-            from = Some(last);
-            tokio::task::yield_now().await;
-        }
     }
 }
 
@@ -258,7 +255,7 @@ mod tests {
             store.set(&[entry(&format!("{n}"))], Some(millisecond)).await.unwrap();
             tokio::time::advance(Duration::from_millis(1)).await;
         }
-        assert!(open(&store.entries).len() < 100, "{} are kept", open(&store.entries).len());
+        assert!(lock(&store.entries).kept.len() < 100, "{} are kept", lock(&store.entries).kept.len());
     }
 
     #[tokio::test]
@@ -267,12 +264,12 @@ mod tests {
         let entries: Vec<_> = (0..2_000).flat_map(|n| [entry(&format!("a:{n}")), entry(&format!("b:{n}"))]).collect();
         store.set(&entries, None).await.unwrap();
         let keys = || {
-            let entries = open(&store.entries);
-            (entries.keys("a:", None, 5_000).len(), entries.keys("b:", None, 5_000).len())
+            let entries = lock(&store.entries);
+            (entries.kept.keys("a:", None, 5_000).len(), entries.kept.keys("b:", None, 5_000).len())
         };
         assert_eq!(keys(), (2_000, 2_000));
         let odd = |rest: &str| rest.ends_with(['1', '3', '5', '7', '9']);
-        let deleted = store.delete_chosen("a:", &odd).await;
+        let deleted = store.delete_matching("a:", &Glob::any(), &odd).await.unwrap();
         assert_eq!(deleted, 1_000);
         assert_eq!(keys(), (1_000, 2_000));
     }

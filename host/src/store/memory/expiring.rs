@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::clock::{Millis, after};
+
 /// Values by key, each with an optional expiry.
 ///
 /// The keys are ordered, so that those with one prefix can be scanned in batches while others change the map.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Expiring<V> {
     slots: BTreeMap<String, Slot<V>>,
     /// The key at which the last sweep stopped.
@@ -97,8 +99,7 @@ impl<V> Expiring<V> {
     }
 }
 
-impl<V> Default for Expiring<V> {
-    fn default() -> Self {
-        Self { slots: BTreeMap::new(), swept: String::new() }
-    }
+/// The expiry of what lasts for `time` from `now`; `None` for no end.
+pub(super) fn end_of(time: Option<Millis>, now: Instant) -> Option<Instant> {
+    time.map(|time| after(now, time.duration()))
 }

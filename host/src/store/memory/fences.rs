@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
 use super::expiring::Expiring;
-use crate::clock::after;
+use crate::clock::{after, micros};
 use crate::names::LockKeys;
 use crate::store::locks::FENCE_RETENTION;
 use crate::store::{Fingerprint, Token};
@@ -124,6 +124,5 @@ impl Fences {
 
 /// The clock that fences follow.
 pub(super) fn wall_micros() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
+    micros(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }

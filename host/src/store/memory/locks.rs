@@ -1,31 +1,52 @@
-//! Plain locks in memory: their holders, queues and last fences.
+//! Locks of all types in memory: their holders and queues.
+//!
+//! A plain lock follows the rules of the other types with one holder, except where `is_plain` says otherwise.
 
 use std::collections::VecDeque;
+use std::mem::discriminant;
+use std::time::Duration;
 
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
-use super::expiring::{Expiring, Slot};
+use super::expiring::{Expiring, end_of};
 use super::fences::{Fences, wall_micros};
 use crate::clock::{Millis, after};
-use crate::names::{LockKeys, Prefix};
+use crate::names::{LockKeys, LockMode};
 use crate::store::locks::RIVAL_POLL;
 use crate::store::{
-    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, HolderInfo, LeaseStatus, LockInfo, Notification,
-    QueueMode, Release, ReleaseOutcome, Token,
+    AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, HolderInfo, LeaseStatus, LockInfo, MAX_HOLDERS,
+    Notification, QueueMode, Release, ReleaseOutcome, Token,
 };
 
-/// All plain locks.
+/// All locks, by their keys.
 #[derive(Debug, Default)]
 pub(super) struct LockTable {
-    held: Expiring<Token>,
+    pub(super) locks: Expiring<LockState>,
     fences: Fences,
-    /// The waiters, by the lock's key, in their order. All of them are in this process, so a sign of life of one keeps the places of all.
-    /// Without any, for example because their runtime has ended, all places expire.
-    queues: Expiring<VecDeque<AcquireRequest>>,
+}
+
+/// A lock that has holders or waiters.
+#[derive(Debug, Default)]
+pub(super) struct LockState {
+    holders: SmallVec<Holder, 1>,
+    /// The waiters, in their order.
+    queue: VecDeque<(LockMode, AcquireRequest)>,
+    /// When their places expire, for example because their runtime has ended. All of them are in this process, so a sign of life of one
+    /// keeps the places of all.
+    kept: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Holder {
+    mode: LockMode,
+    token: Token,
+    fence: u64,
+    ends: Option<Instant>,
 }
 
 /// Notifies the watches of a lock that it was granted. False if there are none.
-pub(super) type Notify<'a> = &'a dyn Fn(Notification) -> bool;
+type Notify<'a> = &'a dyn Fn(Notification) -> bool;
 
 impl LockTable {
     /// `None` for a token that was released before.
@@ -37,196 +58,136 @@ impl LockTable {
         notify: Notify<'_>,
         now: Instant,
     ) -> Option<Attempt> {
-        let QueueMode { joins, fair, .. } = queue_mode;
-        let token = &request.token;
-        let last = self.fences.last(lock, now);
-        let others_first = fair && self.first(lock, now).is_some_and(|first| first != request);
-        let fence = match self.held.get(lock.key(), now) {
-            // It is the same holder, so the fence stays the same.
-            Some(slot) if slot.value == *token => Some(last).filter(|last| *last > 0),
-            _ if self.fences.released(lock, token, now).is_some() => return None,
-            None if !others_first => None,
-            held => {
-                let free = held.is_none();
-                if joins {
-                    self.join(lock, request, now);
+        let (mode, is_plain, has_rival) = (lock.share(), lock.share().is_alone(), self.has_rival(lock, now));
+        self.with(lock, now, |state, fences| {
+            let ends = end_of(request.taken(queue_mode), now);
+            let others_first = (queue_mode.fair || !is_plain) && state.first().is_some_and(|first| first != request);
+            let fence = if let Some(holder) = state.holder(mode, &request.token) {
+                holder.keep_until(ends);
+                holder.fence
+            } else if fences.released(lock, &request.token, now).is_some() {
+                return None;
+            } else if has_rival || others_first || !state.fits(mode) {
+                let fence = fences.last(lock, now);
+                if queue_mode.joins {
+                    state.join(mode, request, now);
                 }
-                if free {
-                    self.grant_next(lock, notify, now);
+                if has_rival {
+                    return Some(Attempt::Busy { lease_left: Some(RIVAL_POLL), fence });
                 }
-                let lease_left = self.held.get(lock.key(), now).and_then(|slot| slot.left(now));
-                return Some(Attempt::Busy { lease_left, fence: last });
+                state.grant_waiters(lock, fences, notify, now);
+                return Some(Attempt::Busy {
+                    lease_left: state.holders.iter().filter_map(|holder| holder.left(now)).min(),
+                    fence,
+                });
+            } else {
+                let fence = fences.next(lock, now);
+                state.holders.push(Holder { mode, token: request.token.clone(), fence, ends });
+                fence
+            };
+            // As on a server, where any other attempt leaves the queue of a plain lock as it is.
+            if queue_mode.joins || !is_plain {
+                state.leave(request);
             }
-        };
-        // As on a server, where any other attempt leaves the queue as it is.
-        if joins {
-            self.leave(lock, request, now);
-        }
-        let ends = request.taken(queue_mode).map(|lease| after(now, lease.duration()));
-        self.hold(lock, token, ends, now);
-        let fence = fence.unwrap_or_else(|| self.fences.next(lock, now));
-        self.keep_fence(lock, now);
-        Some(Attempt::Acquired { fence })
+            state.grant_waiters(lock, fences, notify, now);
+            Some(Attempt::Acquired { fence })
+        })
     }
 
-    /// An attempt while another type holds the name. Returns the last fence; `None` for a token that was released before.
-    pub(super) fn wait_for_rival(&mut self, lock: &LockKeys, request: &AcquireRequest, joins: bool, now: Instant) -> Option<u64> {
-        if self.fences.released(lock, &request.token, now).is_some() {
-            return None;
-        }
-        if joins {
-            self.join(lock, request, now);
-        }
-        Some(self.fences.last(lock, now))
-    }
-
-    /// `None` for a token that was released before. `with_rival` is the index of the first name that another type holds.
+    /// `None` for a token that was released before.
     pub(super) fn attempt_all(
         &mut self,
         locks: &[LockKeys],
         request: &AcquireRequest,
         fair: bool,
-        with_rival: Option<usize>,
         now: Instant,
     ) -> Option<AttemptAll> {
         let token = &request.token;
         let mut all_held = true;
         for (first, lock) in locks.iter().enumerate() {
-            match self.held.get(lock.key(), now) {
-                Some(slot) if slot.value == *token => {}
+            match self.living_holders(lock.key(), now).next() {
+                Some(holder) if holder.token == *token => {}
                 _ if self.fences.released(lock, token, now).is_some() => return None,
-                Some(slot) => return Some(AttemptAll::Busy { first, lease_left: slot.left(now) }),
-                None if with_rival == Some(first) => return Some(AttemptAll::Busy { first, lease_left: Some(RIVAL_POLL) }),
-                None if fair && self.first(lock, now).is_some() => {
-                    return Some(AttemptAll::Busy { first, lease_left: None });
-                }
+                Some(holder) => return Some(AttemptAll::Busy { first, lease_left: holder.left(now) }),
+                None if self.has_rival(lock, now) => return Some(AttemptAll::Busy { first, lease_left: Some(RIVAL_POLL) }),
+                None if fair && self.waiters(lock, now) > 0 => return Some(AttemptAll::Busy { first, lease_left: None }),
                 None => all_held = false,
             }
         }
         let last = locks.first().map_or(0, |lock| self.fences.last(lock, now));
         let same = last > 0 && locks.iter().all(|lock| self.fences.last(lock, now) == last);
         let fence = if all_held && same { last } else { self.fences.next_of_all(locks, now) };
-        let ends = request.lease.map(|lease| after(now, lease.duration()));
+        let ends = end_of(request.lease, now);
         for lock in locks {
-            self.hold(lock, token, ends, now);
-            self.keep_fence(lock, now);
+            self.with(lock, now, |state, _| match state.holder(lock.share(), token) {
+                Some(holder) => {
+                    holder.fence = fence;
+                    holder.keep_until(ends);
+                }
+                None => state.holders.push(Holder { mode: lock.share(), token: token.clone(), fence, ends }),
+            });
         }
         Some(AttemptAll::Acquired { fence })
     }
 
     pub(super) fn adopt(&mut self, lock: &LockKeys, old: &Token, new: &Token, now: Instant) -> Option<Adopted> {
-        if let Some(slot) = self.held_by(lock, new, now) {
-            let lease_left = slot.left(now);
-            let last = Some(self.fences.last(lock, now)).filter(|last| *last > 0);
-            return Some(Adopted { fence: last.unwrap_or_else(|| self.fences.next(lock, now)), lease_left });
-        }
-        if self.fences.released(lock, new, now).is_some() {
-            return None;
-        }
-        let slot = self.held_by(lock, old, now)?;
-        slot.value = new.clone();
-        let lease_left = slot.left(now);
-        self.fences.note_taken(lock, old, now);
-        let fence = self.fences.next(lock, now);
-        self.keep_fence(lock, now);
-        Some(Adopted { fence, lease_left })
-    }
-
-    /// The lease never becomes shorter, since the attempt may be a late one, after the lock was confirmed or extended.
-    fn hold(&mut self, lock: &LockKeys, token: &Token, ends: Option<Instant>, now: Instant) {
-        let ends = self.held_by(lock, token, now).map_or(ends, |slot| later(slot.ends, ends));
-        self.held.insert(lock.key(), token.clone(), ends, now);
-    }
-
-    /// Makes the fence outlast the lease of the lock's holder.
-    fn keep_fence(&mut self, lock: &LockKeys, now: Instant) {
-        if let Some(slot) = self.held.get(lock.key(), now) {
-            self.fences.outlast(lock, slot.ends, now);
-        }
+        self.with(lock, now, |state, fences| {
+            let holder = state.holders.first_mut()?;
+            if holder.token != *new {
+                if holder.token != *old || fences.released(lock, new, now).is_some() {
+                    return None;
+                }
+                fences.note_taken(lock, old, now);
+                (holder.token, holder.fence) = (new.clone(), fences.next(lock, now));
+            }
+            Some(Adopted { fence: holder.fence, lease_left: holder.left(now) })
+        })
     }
 
     pub(super) fn release(&mut self, lock: &LockKeys, release: Release<'_>, notify: Notify<'_>, now: Instant) -> ReleaseOutcome {
+        let (mode, is_plain) = (lock.share(), lock.share().is_alone());
         let Release { token, withdraws, next, yields, in_full } = release;
-        if let Some(request) = withdraws {
-            self.leave(lock, request, now);
-        }
-        let held = self.held_by(lock, token, now).is_some();
-        if !held && self.fences.released(lock, token, now) == Some(true) {
-            let passed = next.is_some_and(|next| self.held_by(lock, &next.token, now).is_some());
-            let last = self.fences.last(lock, now);
-            return if passed { ReleaseOutcome::Passed { fence: last, in_full: false } } else { ReleaseOutcome::Before };
-        }
-        self.fences.note_release(lock, token, held, now);
-        if !held {
-            self.keep_fence(lock, now);
-            return ReleaseOutcome::NotHeld;
-        }
-        self.held.remove(lock.key(), now);
-        if let Some(next) = next {
-            if yields {
-                self.join(lock, next, now);
+        let next = next.filter(|_| is_plain);
+        self.with(lock, now, |state, fences| {
+            if let Some(request) = withdraws {
+                state.leave(request);
             }
-            if !yields || self.first(lock, now) == Some(next) {
-                self.leave(lock, next, now);
-                let fence = self.grant(lock, next, now);
-                let full_lease = next.lease.filter(|_| in_full && self.fences.released(lock, &next.token, now).is_none());
-                if full_lease.is_some() {
-                    self.renew(lock, &next.token, full_lease, true, now);
+            let held = state.holder(mode, token).is_some();
+            state.holders.retain(|holder| !holder.matches(mode, token));
+            let outcome = if !held && fences.released(lock, token, now) == Some(true) {
+                let passed = next.and_then(|next| state.holder(mode, &next.token));
+                passed.map_or(ReleaseOutcome::Before, |next| ReleaseOutcome::Passed { fence: next.fence, in_full: false })
+            } else {
+                fences.note_release(lock, token, held, now);
+                if held { ReleaseOutcome::Now } else { ReleaseOutcome::NotHeld }
+            };
+            if let Some(next) = next.filter(|_| held) {
+                if yields {
+                    state.join(mode, next, now);
                 }
-                return ReleaseOutcome::Passed { fence, in_full: full_lease.is_some() };
+                if !yields || state.first() == Some(next) {
+                    state.leave(next);
+                    let fence = fences.next(lock, now);
+                    let full_lease = next.lease.filter(|_| in_full && fences.released(lock, &next.token, now).is_none());
+                    let ends = end_of(full_lease.or(Some(next.granted())), now);
+                    state.holders.push(Holder { mode, token: next.token.clone(), fence, ends });
+                    return ReleaseOutcome::Passed { fence, in_full: full_lease.is_some() };
+                }
             }
-        }
-        self.grant_next(lock, notify, now);
-        ReleaseOutcome::Now
-    }
-
-    fn first(&self, lock: &LockKeys, now: Instant) -> Option<&AcquireRequest> {
-        self.queues.get(lock.key(), now).and_then(|queue| queue.value.front())
-    }
-
-    fn join(&mut self, lock: &LockKeys, request: &AcquireRequest, now: Instant) {
-        let ends = Some(after(now, request.kept.duration()));
-        let Some(queue) = self.queues.get_mut(lock.key(), now) else {
-            return self.queues.insert(lock.key(), VecDeque::from([request.clone()]), ends, now);
-        };
-        queue.ends = queue.ends.max(ends);
-        if !queue.value.contains(request) {
-            queue.value.push_back(request.clone());
-        }
-    }
-
-    fn leave(&mut self, lock: &LockKeys, request: &AcquireRequest, now: Instant) {
-        let Some(queue) = self.queues.get_mut(lock.key(), now) else { return };
-        queue.value.retain(|waiting| waiting != request);
-        if queue.value.is_empty() {
-            self.queues.remove(lock.key(), now);
-        }
-    }
-
-    /// Grants a free lock to the first waiter, if a watch receives the notification.
-    fn grant_next(&mut self, lock: &LockKeys, notify: Notify<'_>, now: Instant) {
-        let Some(first) = self.first(lock, now).cloned() else { return };
-        let fence = self.grant(lock, &first, now);
-        if notify(Notification::Granted { token: first.token.clone(), fence, in_full: false }) {
-            self.leave(lock, &first, now);
-        } else {
-            self.held.remove(lock.key(), now);
-        }
-    }
-
-    /// Grants a free lock, until the waiter confirms it, for at most as long as its place in the queue would last.
-    fn grant(&mut self, lock: &LockKeys, request: &AcquireRequest, now: Instant) -> u64 {
-        let ends = after(now, request.granted().duration());
-        self.held.insert(lock.key(), request.token.clone(), Some(ends), now);
-        self.fences.next(lock, now)
+            // Where several can hold the lock, it may be free for the waiters behind a place that was given up.
+            if held || !is_plain {
+                state.grant_waiters(lock, fences, notify, now);
+            }
+            outcome
+        })
     }
 
     pub(super) fn extend(&mut self, lock: &LockKeys, token: &Token, by: Millis, now: Instant) -> LeaseStatus {
-        let Some(slot) = self.held_by(lock, token, now) else { return LeaseStatus::No };
-        slot.ends = slot.ends.map(|end| after(end, by.duration()));
-        let status = holding(slot, now);
-        self.keep_fence(lock, now);
-        status
+        self.with(lock, now, |state, _| {
+            let Some(holder) = state.holder(lock.share(), token) else { return LeaseStatus::No };
+            holder.ends = holder.ends.map(|end| after(end, by.duration()));
+            holder.status(now)
+        })
     }
 
     /// Returns the new lease with the fence, if the token holds the lock.
@@ -238,87 +199,176 @@ impl LockTable {
         may_shorten: bool,
         now: Instant,
     ) -> Option<(LeaseStatus, u64)> {
-        let slot = self.held_by(lock, token, now)?;
-        let ends = lease.map(|lease| after(now, lease.duration()));
-        slot.ends = if may_shorten { ends } else { later(slot.ends, ends) };
-        let status = holding(slot, now);
-        self.keep_fence(lock, now);
-        Some((status, self.fences.last(lock, now)))
+        self.with(lock, now, |state, _| {
+            let holder = state.holder(lock.share(), token)?;
+            if may_shorten {
+                holder.ends = end_of(lease, now);
+            } else {
+                holder.keep_until(end_of(lease, now));
+            }
+            Some((holder.status(now), holder.fence))
+        })
     }
 
     pub(super) fn holding(&mut self, lock: &LockKeys, token: &Token, now: Instant) -> LeaseStatus {
-        self.held_by(lock, token, now).map_or(LeaseStatus::No, |slot| holding(slot, now))
+        self.with(lock, now, |state, _| state.holder(lock.share(), token).map_or(LeaseStatus::No, |holder| holder.status(now)))
+    }
+
+    pub(super) fn holders(&self, lock: &LockKeys, now: Instant) -> u64 {
+        self.living_holders(lock.key(), now).count() as u64
+    }
+
+    /// Whether another type of lock holds the name.
+    pub(super) fn has_rival(&self, lock: &LockKeys, now: Instant) -> bool {
+        lock.rival_keys().into_iter().any(|key| self.living_holders(key, now).next().is_some())
+    }
+
+    pub(super) fn inspect(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {
+        let mut holders: Vec<_> = self.living_holders(lock.key(), now).collect();
+        let (count, waiters) = (holders.len() as u64, self.waiters(lock, now));
+        holders.sort_by_key(|holder| (holder.ends.is_none(), holder.ends));
+        let seen = |holder: &Holder| HolderInfo::new(&holder.token, holder.mode, Some(holder.fence), holder.left(now));
+        let holders = holders.into_iter().take(MAX_HOLDERS).map(seen).collect();
+        let fence = Some(self.fences.last(lock, now)).filter(|last| *last > 0);
+        (count > 0).then(|| LockInfo { lock: lock.clone(), holders, count, fence, waiters, read_at: Some(wall_micros()) })
+    }
+
+    pub(super) fn break_lock(&mut self, lock: &LockKeys, seen: &Fingerprint, notify: Notify<'_>, now: Instant) -> BreakOutcome {
+        let is_plain = lock.share().is_alone();
+        self.with(lock, now, |state, fences| {
+            match state.holders.iter().position(|holder| Fingerprint::of(&holder.token) == *seen) {
+                Some(at) => {
+                    let holder = state.holders.swap_remove(at);
+                    let fence = fences.next(lock, now);
+                    fences.note_broken(lock, seen, now);
+                    fences.note_taken(lock, &holder.token, now);
+                    state.grant_waiters(lock, fences, notify, now);
+                    let handed_on = if is_plain { !state.holders.is_empty() } else { fences.last(lock, now) > fence };
+                    BreakOutcome::Yes { fence, handed_on }
+                }
+                None if fences.was_broken(lock, seen, now) => {
+                    // A later holder of a plain lock has the last fence.
+                    let handed_on = is_plain && !state.holders.is_empty();
+                    BreakOutcome::Yes { fence: fences.last(lock, now) - u64::from(handed_on), handed_on }
+                }
+                None if state.holders.is_empty() => BreakOutcome::Free,
+                None => BreakOutcome::ChangedHands,
+            }
+        })
     }
 
     #[cfg(test)]
     pub(super) fn forget(&mut self, lock: &LockKeys, now: Instant) {
-        self.held.remove(lock.key(), now);
+        self.with(lock, now, |state, _| state.holders.clear());
     }
 
-    pub(super) fn holders(&self, lock: &LockKeys, now: Instant) -> u64 {
-        self.is_held(lock.key(), now).into()
+    fn living_holders(&self, key: &str, now: Instant) -> impl Iterator<Item = &Holder> {
+        self.locks.get(key, now).into_iter().flat_map(|slot| slot.value.holders.iter()).filter(move |holder| holder.lives(now))
     }
 
-    pub(super) fn is_held(&self, key: &str, now: Instant) -> bool {
-        self.held.get(key, now).is_some()
+    fn waiters(&self, lock: &LockKeys, now: Instant) -> u64 {
+        self.locks.get(lock.key(), now).map_or(0, |slot| slot.value.waiters(now))
     }
 
-    pub(super) fn inspect(&self, lock: &LockKeys, now: Instant) -> Option<LockInfo> {
-        let slot = self.held.get(lock.key(), now)?;
-        let fence = Some(self.fences.last(lock, now)).filter(|last| *last > 0);
-        let waiters = self.queues.get(lock.key(), now).map_or(0, |queue| queue.value.len() as u64);
-        let holder = HolderInfo::new(&slot.value, lock.share(), fence, slot.left(now));
-        Some(LockInfo { lock: lock.clone(), holders: vec![holder], count: 1, fence, waiters, read_at: Some(wall_micros()) })
+    /// Removes what has expired from a lock, changes it, and forgets the lock if it has neither holders nor waiters.
+    fn with<T>(&mut self, lock: &LockKeys, now: Instant, change: impl FnOnce(&mut LockState, &mut Fences) -> T) -> T {
+        // The slot stays meanwhile, so that its key is not allocated again.
+        let mut state = self.locks.get_mut(lock.key(), now).map_or_default(|slot| std::mem::take(&mut slot.value));
+        state.holders.retain(|holder| holder.lives(now));
+        if state.waiters(now) == 0 {
+            state.queue.clear();
+        }
+        let given = change(&mut state, &mut self.fences);
+        if let Some(holder) = state.holders.first().filter(|holder| holder.mode.is_alone()) {
+            self.fences.outlast(lock, holder.ends, now);
+        }
+        if state.holders.is_empty() && state.queue.is_empty() {
+            self.locks.remove(lock.key(), now);
+        } else {
+            let ends = state.ends();
+            self.locks.insert(lock.key(), state, ends, now);
+        }
+        given
+    }
+}
+
+impl LockState {
+    /// The holder with this token that uses the lock in this way.
+    fn holder(&mut self, mode: LockMode, token: &Token) -> Option<&mut Holder> {
+        self.holders.iter_mut().find(|holder| holder.matches(mode, token))
     }
 
-    /// Reads up to `most` keys of held locks under `prefix`, beginning after the key `from`. Returns the keys and what is known of their
-    /// locks.
-    pub(super) fn inspect_batch(
-        &self,
-        prefix: &Prefix,
-        from: Option<&str>,
-        most: usize,
-        now: Instant,
-    ) -> (Vec<String>, Vec<LockInfo>) {
-        let keys = self.held.keys(prefix.as_str(), from, most);
-        let locks = keys.iter().filter_map(|key| LockKeys::of_key(prefix, key));
-        let seen = locks.filter_map(|lock| self.inspect(&lock, now)).collect();
-        (keys, seen)
+    fn fits(&self, mode: LockMode) -> bool {
+        mode.fits(self.holders.iter().map(|holder| holder.mode))
     }
 
-    pub(super) fn break_lock(&mut self, lock: &LockKeys, seen: &Fingerprint, notify: Notify<'_>, now: Instant) -> BreakOutcome {
-        let holder = self.held.get(lock.key(), now).map(|slot| slot.value.clone());
-        match holder {
-            Some(holder) if Fingerprint::of(&holder) == *seen => {
-                self.held.remove(lock.key(), now);
-                let fence = self.fences.next(lock, now);
-                self.fences.note_broken(lock, seen, now);
-                self.fences.note_taken(lock, &holder, now);
-                self.grant_next(lock, notify, now);
-                BreakOutcome::Yes { fence, handed_on: self.holders(lock, now) > 0 }
-            }
-            holder if self.fences.was_broken(lock, seen, now) => {
-                // A later holder has the last fence.
-                let fence = self.fences.last(lock, now) - u64::from(holder.is_some());
-                BreakOutcome::Yes { fence, handed_on: holder.is_some() }
-            }
-            Some(_) => BreakOutcome::ChangedHands,
-            None => BreakOutcome::Free,
+    fn first(&self) -> Option<&AcquireRequest> {
+        self.queue.front().map(|(_, request)| request)
+    }
+
+    fn join(&mut self, mode: LockMode, request: &AcquireRequest, now: Instant) {
+        let kept = Some(after(now, request.kept.duration()));
+        self.kept = if self.queue.is_empty() { kept } else { self.kept.max(kept) };
+        if !self.queue.iter().any(|(_, waiting)| waiting == request) {
+            self.queue.push_back((mode, request.clone()));
         }
     }
 
-    fn held_by(&mut self, lock: &LockKeys, token: &Token, now: Instant) -> Option<&mut Slot<Token>> {
-        self.held.get_mut(lock.key(), now).filter(|slot| slot.value == *token)
+    fn leave(&mut self, request: &AcquireRequest) {
+        self.queue.retain(|(_, waiting)| waiting != request);
+    }
+
+    /// Grants the lock to the waiters in their order, for as long as it is free for the next of them. A waiter whose notification
+    /// no watch receives keeps its place. It is skipped, except by a plain lock.
+    fn grant_waiters(&mut self, lock: &LockKeys, fences: &mut Fences, notify: Notify<'_>, now: Instant) {
+        let mut skipped = 0;
+        while let Some((mode, request)) = self.queue.get(skipped).filter(|(mode, _)| self.fits(*mode)).cloned() {
+            let (fence, ends) = (fences.next(lock, now), end_of(Some(request.granted()), now));
+            if notify(Notification::Granted { token: request.token.clone(), fence, in_full: false }) {
+                self.queue.remove(skipped);
+                self.holders.push(Holder { mode, token: request.token, fence, ends });
+            } else if mode.is_alone() {
+                return;
+            } else {
+                skipped += 1;
+            }
+        }
+    }
+
+    fn waiters(&self, now: Instant) -> u64 {
+        if self.kept.is_some_and(|end| now < end) { self.queue.len() as u64 } else { 0 }
+    }
+
+    /// When the last lease or place in the queue ends; `None` for never.
+    fn ends(&self) -> Option<Instant> {
+        let waiting = self.kept.filter(|_| !self.queue.is_empty()).map(Some);
+        let ends = self.holders.iter().map(|holder| holder.ends).chain(waiting);
+        ends.max_by_key(|ends| (ends.is_none(), *ends)).flatten()
     }
 }
 
-/// The later of two ends. `None` is no end.
-pub(super) fn later(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
-    Some(one?.max(other?))
-}
+impl Holder {
+    /// Whether this holder has the token and uses the lock in the same way. The number of permits does not matter.
+    fn matches(&self, mode: LockMode, token: &Token) -> bool {
+        self.token == *token && discriminant(&self.mode) == discriminant(&mode)
+    }
 
-fn holding(slot: &Slot<Token>, now: Instant) -> LeaseStatus {
-    slot.left(now).map_or(LeaseStatus::Unlimited, LeaseStatus::Left)
+    /// The lease never becomes shorter, since the request may be a late one, after the lock was confirmed or extended.
+    fn keep_until(&mut self, ends: Option<Instant>) {
+        self.ends = self.ends.zip(ends).map(|(known, new)| known.max(new));
+    }
+
+    fn lives(&self, now: Instant) -> bool {
+        self.ends.is_none_or(|end| now < end)
+    }
+
+    fn left(&self, now: Instant) -> Option<Duration> {
+        self.ends.map(|end| end.saturating_duration_since(now))
+    }
+
+    fn status(&self, now: Instant) -> LeaseStatus {
+        self.left(now).map_or(LeaseStatus::Unlimited, LeaseStatus::Left)
+    }
 }
 
 #[cfg(test)]

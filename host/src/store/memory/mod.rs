@@ -3,7 +3,7 @@
 //! Nothing runs in the background: expired data is skipped, and every write deletes a few expired neighbours, so they do not pile up. Times
 //! run on tokio's clock, so tests can pause it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -11,11 +11,12 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
 use self::entries::Entries;
-use self::lock_store::LockTables;
+use self::locks::LockTable;
 use self::watches::Watches;
 use super::{KeyLocation, Replicas, Reply, Store};
 #[cfg(test)]
 use crate::names::LockKeys;
+use crate::util::lock;
 
 mod entries;
 mod entry_store;
@@ -23,7 +24,6 @@ mod expiring;
 mod fences;
 mod lock_store;
 mod locks;
-mod shared;
 mod watches;
 
 /// How many keys a scan reads before it lets others use the store.
@@ -32,7 +32,7 @@ const BATCH: usize = 256;
 /// A store in the memory of this process. Its locks exclude only users of the same value.
 #[derive(Debug, Default)]
 pub struct MemoryStore {
-    locks: Mutex<LockTables>,
+    locks: Mutex<LockTable>,
     entries: Mutex<Entries>,
     watches: Watches,
 }
@@ -47,7 +47,7 @@ impl MemoryStore {
     /// Loses a lock, as a failover can.
     #[cfg(test)]
     pub(crate) fn forget(&self, lock: &LockKeys) {
-        open(&self.locks).plain.forget(lock, Instant::now());
+        self.locks().forget(lock, Instant::now());
     }
 }
 
@@ -96,11 +96,6 @@ impl Store for MemoryStore {
     }
 
     fn now(&self) -> u64 {
-        open(&self.entries).millis(Instant::now())
+        lock(&self.entries).millis(Instant::now())
     }
-}
-
-/// A poisoned mutex can still be used: no panic leaves a change half-done behind it.
-fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,23 +1,33 @@
 //! The watches of locks and entries in memory.
 
 use std::collections::HashMap;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::mpsc;
 
-use super::open;
 use crate::store::{Notification, Watch};
+use crate::util::lock;
 
 /// The channels of all watches, by the name of what they watch.
-#[derive(Debug, Default, Clone)]
+#[derive(Debug, Default)]
 pub(super) struct Watches(Arc<Mutex<HashMap<String, Vec<mpsc::UnboundedSender<Notification>>>>>);
 
 impl Watches {
-    /// Starts a watch.
+    /// Starts a watch, which is removed when it is dropped.
     pub(super) fn watch(&self, channel: &str) -> Watch {
         let (sender, notifications) = mpsc::unbounded_channel();
-        open(&self.0).entry(channel.to_owned()).or_default().push(sender.clone());
-        Watch::new(notifications, Box::new(Subscription { all: self.clone(), channel: channel.to_owned(), sender }))
+        lock(&self.0).entry(channel.to_owned()).or_default().push(sender.clone());
+        let subscription = DropGuard::new((Arc::clone(&self.0), channel.to_owned()), move |(all, channel)| {
+            let mut all = lock(&all);
+            if let Some(listeners) = all.get_mut(&channel) {
+                listeners.retain(|listener| !listener.same_channel(&sender));
+                if listeners.is_empty() {
+                    all.remove(&channel);
+                }
+            }
+        });
+        Watch::new(notifications, Box::new(subscription))
     }
 
     /// Notifies all watches. False if there are none.
@@ -27,27 +37,7 @@ impl Watches {
 
     /// Notifies all watches, and returns their number.
     pub(super) fn send(&self, channel: &str, notification: &Notification) -> usize {
-        open(&self.0).get(channel).into_iter().flatten().filter(|listener| listener.send(notification.clone()).is_ok()).count()
-    }
-}
-
-/// Removes a watch when it is dropped.
-#[derive(Debug)]
-struct Subscription {
-    all: Watches,
-    channel: String,
-    sender: mpsc::UnboundedSender<Notification>,
-}
-
-impl Drop for Subscription {
-    fn drop(&mut self) {
-        let mut all = open(&self.all.0);
-        if let Some(listeners) = all.get_mut(&self.channel) {
-            listeners.retain(|listener| !listener.same_channel(&self.sender));
-            if listeners.is_empty() {
-                all.remove(&self.channel);
-            }
-        }
+        lock(&self.0).get(channel).into_iter().flatten().filter(|listener| listener.send(notification.clone()).is_ok()).count()
     }
 }
 
@@ -75,8 +65,8 @@ mod tests {
         let watches = Watches::default();
         let (a, b) = (watches.watch("a"), watches.watch("a"));
         drop(a);
-        assert_eq!(open(&watches.0).len(), 1);
+        assert_eq!(lock(&watches.0).len(), 1);
         drop(b);
-        assert_eq!(open(&watches.0).len(), 0);
+        assert_eq!(lock(&watches.0).len(), 0);
     }
 }

@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use std::time::Duration;
-
 use super::super::fences::FENCE_KEPT;
 use super::*;
+use crate::names::Prefix;
+
+mod shared;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -18,6 +19,10 @@ fn request(token: &Token, lease: Option<Millis>) -> AcquireRequest {
 }
 
 impl LockTable {
+    fn first(&self, lock: &LockKeys, now: Instant) -> Option<&AcquireRequest> {
+        self.locks.get(lock.key(), now).filter(|slot| slot.value.waiters(now) > 0)?.value.first()
+    }
+
     fn acquire(&mut self, lock: &LockKeys, token: &Token, lease: Option<Millis>, now: Instant) -> Option<Attempt> {
         self.attempt(lock, &request(token, lease), QueueMode::NONE, &|_| true, now)
     }
@@ -97,7 +102,7 @@ fn queue_places_last_while_one_waiter_shows_signs_of_life() {
     assert!(matches!(attempt(&mut table, &c, visits, almost), Some(Attempt::Busy { .. })));
     assert_eq!(table.first(&lock, almost), Some(&first));
     let gone = almost + Duration::from_millis(1);
-    assert!(matches!(table.attempt_all(std::slice::from_ref(&lock), &c, true, None, almost), Some(AttemptAll::Busy { .. })));
+    assert!(matches!(table.attempt_all(std::slice::from_ref(&lock), &c, true, almost), Some(AttemptAll::Busy { .. })));
     fence(attempt(&mut table, &c, visits, gone));
     assert_eq!(table.inspect(&lock, gone).unwrap().waiters, 0);
     attempt(&mut table, &second, joins, gone);
@@ -134,14 +139,14 @@ fn lock_data_does_not_pile_up() {
         let keys = LockKeys::new(&Prefix::default(), &format!("{n}")).unwrap();
         table.attempt(&keys, &request(&b, None), waits, &|_| false, now);
     }
-    assert_eq!(table.queues.len(), 1_000);
+    assert_eq!(table.locks.len(), 1_000);
     let later = now + FENCE_KEPT + SECOND;
     for n in 0..600 {
         let keys = LockKeys::new(&Prefix::default(), &format!("{n}")).unwrap();
         table.acquire(&keys, &a, Some(lease), later);
         table.attempt(&keys, &request(&b, None), waits, &|_| false, later);
     }
-    assert_eq!((table.held.len(), table.fences.len(), table.queues.len()), (600, 600, 600));
+    assert_eq!((table.locks.len(), table.fences.len()), (600, 600));
 }
 
 #[test]

@@ -1,12 +1,11 @@
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+//! Read-write locks and semaphores.
 
 use std::cell::RefCell;
 use std::num::NonZeroU32;
-use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::*;
+use super::super::*;
 use crate::names::Prefix;
 
 const MS: Duration = Duration::from_millis(1);
@@ -50,7 +49,7 @@ fn event(requests: usize) -> impl Strategy<Value = Event> {
 /// Plays events with one request for each mode. Checks after each event that the holders are compatible, that fences rise, and that no
 /// waiter was overtaken by a later one.
 fn play(modes: &[LockMode], events: &[Event], fits: impl Fn(&[LockMode]) -> bool) {
-    let (mut table, mut now) = (SharedTable::default(), Instant::now());
+    let (mut table, mut now) = (LockTable::default(), Instant::now());
     let locks: Vec<_> = modes.iter().map(|mode| keys(*mode)).collect();
     let mut requests: Vec<_> = (0..modes.len()).map(request).collect();
     let mut fresh = modes.len();
@@ -152,7 +151,7 @@ fn within(events: &[Event], requests: usize) -> Vec<Event> {
 
 #[test]
 fn repeated_attempt_holds_once_and_a_late_one_is_refused() {
-    let (mut table, lock, now) = (SharedTable::default(), keys(permit(2)), Instant::now());
+    let (mut table, lock, now) = (LockTable::default(), keys(permit(2)), Instant::now());
     let (one, two) = (request(1), request(2));
     assert!(acquired(table.attempt(&lock, &one, QueueMode::NONE, &|_| true, now)));
     assert!(acquired(table.attempt(&lock, &one, QueueMode::NONE, &|_| true, now + 15 * MS)));
@@ -167,7 +166,7 @@ fn repeated_attempt_holds_once_and_a_late_one_is_refused() {
 
 #[test]
 fn unreachable_waiter_is_skipped_and_keeps_its_place() {
-    let (mut table, lock, now) = (SharedTable::default(), keys(permit(1)), Instant::now());
+    let (mut table, lock, now) = (LockTable::default(), keys(permit(1)), Instant::now());
     let [one, two, three] = [1, 2, 3].map(request);
     let joins = QueueMode { joins: true, fair: true, brief: false };
     assert!(acquired(table.attempt(&lock, &one, QueueMode::NONE, &|_| true, now)));
@@ -185,7 +184,7 @@ fn unreachable_waiter_is_skipped_and_keeps_its_place() {
 
 #[test]
 fn queue_places_last_while_one_waiter_shows_signs_of_life() {
-    let (mut table, lock, now) = (SharedTable::default(), keys(permit(1)), Instant::now());
+    let (mut table, lock, now) = (LockTable::default(), keys(permit(1)), Instant::now());
     let [one, two, three, four] = [1, 2, 3, 4].map(request);
     let joins = QueueMode { joins: true, fair: true, brief: false };
     let mut attempt =
@@ -199,12 +198,12 @@ fn queue_places_last_while_one_waiter_shows_signs_of_life() {
     let (still, gone) = (now + 24 * MS, now + 45 * MS);
     assert_eq!(table.holders(&lock, still), 1);
     table.with(&lock, gone, |state, _| assert!(state.queue.is_empty() && state.holders.is_empty()));
-    assert_eq!(table.len(), 0);
+    assert_eq!(table.locks.len(), 0);
 }
 
 #[test]
 fn queue_place_with_a_shorter_life_does_not_end_others() {
-    let (mut table, lock, now) = (SharedTable::default(), keys(permit(1)), Instant::now());
+    let (mut table, lock, now) = (LockTable::default(), keys(permit(1)), Instant::now());
     let [one, two, three, four] = [1, 2, 3, 4].map(request);
     let brief = AcquireRequest { kept: Millis::new("kept", MS).unwrap(), ..three };
     let joins = QueueMode { joins: true, fair: true, brief: false };
@@ -215,7 +214,7 @@ fn queue_place_with_a_shorter_life_does_not_end_others() {
     assert!(!attempt(&four, QueueMode::NONE, 21), "the lock is free, and another waiter is ahead");
     assert!(attempt(&four, QueueMode::NONE, 22));
     // A waiter that is alone in the queue has exactly its own time.
-    let (mut table, late) = (SharedTable::default(), now + 30 * MS);
+    let (mut table, late) = (LockTable::default(), now + 30 * MS);
     table.attempt(&lock, &one, QueueMode::NONE, &|_| true, now);
     table.attempt(&lock, &two, joins, &|_| true, now);
     table.release(&lock, Release { withdraws: Some(&two), ..Release::of(&two.token) }, &|_| true, now);
@@ -226,17 +225,17 @@ fn queue_place_with_a_shorter_life_does_not_end_others() {
 
 #[test]
 fn unused_locks_are_forgotten() {
-    let (mut table, lock, now) = (SharedTable::default(), keys(LockMode::Writer), Instant::now());
+    let (mut table, lock, now) = (LockTable::default(), keys(LockMode::Writer), Instant::now());
     table.attempt(&lock, &request(1), QueueMode::NONE, &|_| true, now);
-    assert_eq!(table.len(), 1);
+    assert_eq!(table.locks.len(), 1);
     assert_eq!(table.holding(&lock, &request(1).token, now + 20 * MS), LeaseStatus::No);
-    assert_eq!(table.len(), 0);
+    assert_eq!(table.locks.len(), 0);
     // The same holds for a lock whose waiter cannot be notified. The next acquire of another lock deletes it.
     let joins = QueueMode { joins: true, fair: true, brief: false };
     table.attempt(&lock, &request(2), QueueMode::NONE, &|_| true, now);
     table.attempt(&lock, &request(3), joins, &|_| false, now + 15 * MS);
     for (ms, count) in [(24, 2), (25, 1)] {
         table.attempt(&keys(permit(1)), &request(ms), QueueMode::NONE, &|_| true, now + Duration::from_millis(ms as u64));
-        assert_eq!(table.len(), count, "after {ms} ms");
+        assert_eq!(table.locks.len(), count, "after {ms} ms");
     }
 }
