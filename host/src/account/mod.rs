@@ -1,6 +1,7 @@
 //! A tenant's account: its quotas, its usage, and what has to end with it. Locks, caches, stages and guests all charge the same one.
 
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, fence};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
@@ -38,6 +39,7 @@ pub(crate) use turns::Turns;
 const STALLED: Duration = Duration::from_millis(100);
 
 /// The account of one tenant. Two accounts are different tenants, even if their ids are equal.
+#[derive(Default)]
 pub(crate) struct Account {
     id: Arc<str>,
     /// No other account of this process has it.
@@ -47,7 +49,7 @@ pub(crate) struct Account {
     is_metered: bool,
     /// Where it counts until it has `own_metrics`.
     metrics: Option<Arc<TenantMetrics>>,
-    own_metrics: std::sync::OnceLock<Box<TenantMetrics>>,
+    own_metrics: OnceLock<Box<TenantMetrics>>,
     calls: AtomicU64,
     read_bytes: AtomicU64,
     written_bytes: Counter,
@@ -142,36 +144,10 @@ impl Account {
     /// Opens an account. The quotas have to be checked. See [`Account::is_metered`].
     pub(crate) fn new(id: &str, quotas: TenantQuotas, is_metered: bool, metrics: Option<Arc<TenantMetrics>>) -> Arc<Self> {
         static OPENED: AtomicU64 = AtomicU64::new(0);
-        let cleanup = TaskTracker::new();
+        let account =
+            Arc::new(Self { id: id.into(), number: OPENED.fetch_add(1, Relaxed), is_metered, metrics, ..Self::default() });
         // A closed tracker still gives tokens. Its `wait` returns when there are none.
-        cleanup.close();
-        let account = Arc::new(Self {
-            id: id.into(),
-            number: OPENED.fetch_add(1, Relaxed),
-            quotas: RwLock::default(),
-            quotas_changed: Notify::new(),
-            is_metered,
-            metrics,
-            own_metrics: std::sync::OnceLock::new(),
-            calls: AtomicU64::new(0),
-            read_bytes: AtomicU64::new(0),
-            written_bytes: Counter::default(),
-            requests: Counter::default(),
-            processor_nanos: Counter::default(),
-            memory: AtomicU64::new(0),
-            peak_memory: AtomicU64::new(0),
-            max_memory: AtomicU64::new(0),
-            pace: Rule::default(),
-            may_owe_pause: AtomicBool::new(false),
-            paused: tokio::sync::Mutex::default(),
-            request_turns: Turns::new(Some(0)),
-            stage_threads: Turns::new(Some(0)),
-            large_jobs: Turns::new(Some(0)),
-            holdings: WeakSet::default(),
-            closed: OnceLock::new(),
-            closing: Notify::new(),
-            cleanup,
-        });
+        account.cleanup.close();
         account.set_quotas(quotas);
         account
     }
@@ -197,7 +173,7 @@ impl Account {
 
     /// Frees idle instances if the tenant has more memory than its quota allows.
     pub(crate) fn release_excess_memory(&self) {
-        if self.memory.load(Relaxed) > self.max_memory.load(Relaxed) {
+        if self.memory.load(Relaxed) > self.max_memory() {
             self.release_idle();
         }
     }
@@ -289,10 +265,11 @@ impl Account {
         Ok(())
     }
 
-    /// Charges the processor time of this thread until the result is dropped. Measurements can be nested.
+    /// Charges the processor time of this thread until the result is dropped. Measurements can be nested. Never keep one across
+    /// an await.
     #[inline]
-    pub(crate) fn measure(&self) -> Option<Measurement<'_>> {
-        self.is_metered.then(|| Measurement { account: self, stopwatch: Stopwatch::start() })
+    pub(crate) fn measure(&self) -> Option<impl Drop> {
+        self.is_metered.then(|| DropGuard::new(Stopwatch::start(), |stopwatch| self.count_processor_time(stopwatch.stop())))
     }
 
     fn count_processor_time(&self, time: Duration) {
@@ -439,18 +416,6 @@ impl fmt::Debug for Account {
     }
 }
 
-/// See [`Account::measure`]. Never keep it across an await.
-pub(crate) struct Measurement<'a> {
-    account: &'a Account,
-    stopwatch: Stopwatch,
-}
-
-impl Drop for Measurement<'_> {
-    fn drop(&mut self) {
-        self.account.count_processor_time(self.stopwatch.stop());
-    }
-}
-
 /// Charges the processor time of a future that runs on a task of its own. It never pauses, because others may wait for it.
 pub(crate) fn charged<F: Future>(account: Option<Arc<Account>>, work: F) -> impl Future<Output = F::Output> {
     let mut work = Box::pin(work);
@@ -475,14 +440,15 @@ impl MemoryShare {
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), Box<SpentQuota>> {
         let fits = if let Some(deferred) = self.deferred {
             let deferred = *self.deferred.insert(deferred.saturating_add(bytes));
-            deferred <= self.max().saturating_sub(self.account.memory.load(Relaxed))
+            deferred <= self.account.max_memory().saturating_sub(self.account.memory.load(Relaxed))
         } else {
             self.take(bytes) || {
                 self.account.release_idle();
                 self.take(bytes)
             }
         };
-        if fits { Ok(()) } else { Err(self.account.refusal("memory", format!("{} bytes of memory", self.max()), None)) }
+        let allowed = || format!("{} bytes of memory", self.account.max_memory());
+        if fits { Ok(()) } else { Err(self.account.refusal("memory", allowed(), None)) }
     }
 
     /// Only checks that bytes would fit, until [`MemoryShare::settle`]. A start in advance could not give way to a call at once.
@@ -495,13 +461,9 @@ impl MemoryShare {
         self.deferred.take().is_none_or(|bytes| self.take(bytes))
     }
 
-    fn max(&self) -> u64 {
-        self.account.max_memory.load(Relaxed)
-    }
-
     fn take(&mut self, bytes: u64) -> bool {
         // A tenant can have more than a quota that was lowered. Only growth is refused then.
-        let fits = |used: u64| used.checked_add(bytes).filter(|sum| bytes == 0 || *sum <= self.max());
+        let fits = |used: u64| used.checked_add(bytes).filter(|sum| bytes == 0 || *sum <= self.account.max_memory());
         let Ok(before) = self.account.memory.try_update(Relaxed, Relaxed, fits) else { return false };
         self.account.peak_memory.fetch_max(before + bytes, Relaxed);
         self.bytes += bytes;

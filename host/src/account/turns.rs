@@ -4,6 +4,7 @@
 //! which a semaphore could not count.
 
 use std::collections::VecDeque;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot::{self, Receiver, Sender};
@@ -16,7 +17,7 @@ use crate::util::lock;
 pub(crate) const CHAIN: usize = 8;
 
 /// The turns of a tenant's calls, requests or threads, of a handler's requests, or of the inner calls that borrow one turn.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Turns {
     state: Mutex<State>,
     running: TaskTracker,
@@ -39,9 +40,6 @@ pub(crate) struct Permit {
     turns: Arc<Turns>,
     _token: TaskTrackerToken,
 }
-
-/// See [`Turns::blocked`].
-pub(crate) struct Blocked(Arc<Turns>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -128,9 +126,9 @@ impl Turns {
 
     /// Notes that a running call waits for a turn of another tenant, until the result is dropped. The calls of that tenant may in turn
     /// wait for these turns.
-    pub(crate) fn blocked(self: &Arc<Self>) -> Blocked {
+    pub(crate) fn blocked(self: &Arc<Self>) -> impl Drop + use<> {
         self.change(|count| count.blocked += 1);
-        Blocked(Arc::clone(self))
+        DropGuard::new(Arc::clone(self), |turns| turns.change(|count| count.blocked -= 1))
     }
 
     /// Counts a call that runs on a borrowed turn as running.
@@ -172,12 +170,6 @@ impl Turns {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.turns.change(|count| count.running -= 1);
-    }
-}
-
-impl Drop for Blocked {
-    fn drop(&mut self) {
-        self.0.change(|count| count.blocked -= 1);
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Locks;
-use crate::account::{Account, Measurement, charged};
+use crate::account::{Account, charged};
 use crate::error::Error;
 
 /// The account of a metered tenant, or nobody.
@@ -48,7 +48,7 @@ impl Owner {
     }
 
     /// See [`Account::measure`].
-    pub(super) fn measure(&self) -> Option<Measurement<'_>> {
+    pub(super) fn measure(&self) -> Option<impl Drop> {
         self.0.as_deref().and_then(Account::measure)
     }
 
