@@ -1,5 +1,6 @@
 //! Background tasks that outlive their runtime: if it ends, they continue in another one.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -35,13 +36,14 @@ pub(crate) fn start<T: MigratingTask>(task: &T, runtime: Handle) {
 fn start_on<T: MigratingTask>(task: &T, mut runtime: Option<Handle>, mut ended: Vec<Id>) {
     while let Some(on) = runtime {
         let state = Arc::new(AtomicU8::new(SPAWNING));
-        let restart = RestartOnDrop { task: Some(task.clone()), on: on.id(), state: Arc::clone(&state) };
+        let unfinished =
+            DropGuard::new((task.clone(), on.id(), Arc::clone(&state)), |(task, on, state)| restart(&task, on, &state));
         let running = task.clone().run();
         let work = async move {
             // Dropped after the work.
-            let mut restart = restart;
+            let unfinished = unfinished;
             running.await;
-            restart.task = None;
+            DropGuard::dismiss(unfinished);
         };
         task.spawn(work, &on);
         if state.compare_exchange(SPAWNING, SPAWNED, Ordering::AcqRel, Ordering::Acquire).is_ok() {
@@ -52,21 +54,12 @@ fn start_on<T: MigratingTask>(task: &T, mut runtime: Option<Handle>, mut ended: 
     }
 }
 
-/// Restarts unfinished work on another runtime when it is dropped.
-struct RestartOnDrop<T: MigratingTask> {
-    task: Option<T>,
-    on: Id,
-    state: Arc<AtomicU8>,
-}
-
-impl<T: MigratingTask> Drop for RestartOnDrop<T> {
-    fn drop(&mut self) {
-        let Some(task) = self.task.take() else { return };
-        // If the runtime drops the task during `start_on`, the loop there continues. Otherwise the recursion could be as deep as there are
-        // runtimes.
-        if self.state.compare_exchange(SPAWNING, DROPPED, Ordering::AcqRel, Ordering::Acquire).is_err() {
-            let ended = vec![self.on];
-            start_on(&task, task.another(&ended), ended);
-        }
+/// Restarts the unfinished work that the runtime `on` has dropped.
+fn restart<T: MigratingTask>(task: &T, on: Id, state: &AtomicU8) {
+    // If the runtime drops the task during `start_on`, the loop there continues. Otherwise the recursion could be as deep as there are
+    // runtimes.
+    if state.compare_exchange(SPAWNING, DROPPED, Ordering::AcqRel, Ordering::Acquire).is_err() {
+        let ended = vec![on];
+        start_on(task, task.another(&ended), ended);
     }
 }

@@ -62,10 +62,7 @@ impl<T> Schedule<T> {
     /// Rounds up to a multiple of `slack` since the epoch.
     fn round_up(&self, due: Instant, slack: Duration) -> Instant {
         let mesh = slack.as_micros();
-        if mesh == 0 {
-            return due;
-        }
-        let past = due.saturating_duration_since(self.epoch).as_micros() % mesh;
+        let Some(past) = due.saturating_duration_since(self.epoch).as_micros().checked_rem(mesh) else { return due };
         let wait = u64::try_from((mesh - past) % mesh).unwrap_or(0);
         due.checked_add(Duration::from_micros(wait)).unwrap_or(due)
     }

@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
@@ -160,15 +161,26 @@ impl<D: Duty> Supervised<D> {
     /// Runs the future as a task on the `caller`'s runtime. The duty is also taken over if that runtime drops the task.
     pub(crate) fn spawn(self, work: impl Future<Output = ()> + Send + 'static, caller: &Handle) {
         self.ticket.supervisor.start_ticks(&self.runtime);
-        let mut task = TakeOverOnDrop(self);
+        let mut supervised = DropGuard::new(self, Self::leave_to_next_tick);
         caller.spawn(async move {
-            let TakeOverOnDrop(supervised) = &mut task;
             // The new owner may have done the work while the task waited for its first poll.
             if supervised.ticket.change(|_| ()).is_some() {
                 _ = supervised.run(pin!(work)).await;
             }
-            drop(task);
+            drop(supervised);
         });
+    }
+
+    /// Leaves the duty of an unfinished task to the next tick.
+    fn leave_to_next_tick(mut self) {
+        let Self { ticket, runtime, has_ended } = &mut self;
+        if *has_ended {
+            return;
+        }
+        let State { roster, ticking } = &mut *lock(&ticket.supervisor.0);
+        if let Some(entry) = roster.entry(ticket.number).filter(|entry| entry.duty.is_some() && ticking.contains(&runtime.id())) {
+            (entry.phase, *has_ended) = (Phase::Dropped, true);
+        }
     }
 
     fn polled(&self, waker: &Waker) -> Result<(), TakenOver> {
@@ -204,22 +216,6 @@ impl<D: Duty> Ticket<D> {
     /// Changes the duty, unless it has ended or was taken over.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut D) -> T) -> Option<T> {
         lock(&self.supervisor.0).roster.entry(self.number)?.duty.as_mut().map(change)
-    }
-}
-
-/// Leaves the duty of an unfinished task to the next tick.
-struct TakeOverOnDrop<D: Duty>(Supervised<D>);
-
-impl<D: Duty> Drop for TakeOverOnDrop<D> {
-    fn drop(&mut self) {
-        let Supervised { ticket, runtime, has_ended } = &mut self.0;
-        if *has_ended {
-            return;
-        }
-        let State { roster, ticking } = &mut *lock(&ticket.supervisor.0);
-        if let Some(entry) = roster.entry(ticket.number).filter(|entry| entry.duty.is_some() && ticking.contains(&runtime.id())) {
-            (entry.phase, *has_ended) = (Phase::Dropped, true);
-        }
     }
 }
 
