@@ -2,7 +2,6 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -82,13 +81,13 @@ async fn acquire_with_token(
         Err(error) => return Break(Err(error)),
     };
     if pending.confirm_target().needs_no_replica() {
-        return Break(Ok(pending.into_guard(fence, lease)));
+        return Break(Ok(Some(pending.into_guard(fence, lease))));
     }
     // Replicas can take long, and the queue does not know that they are asked.
     let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
     let confirmed = limit.for_replicas().bound(store, Box::pin(pending.reach_quorum(limit, fence, lease)).as_mut()).await;
     if let Ok(Some((fence, lease))) = confirmed {
-        return Break(Ok(pending.into_guard(fence, lease)));
+        return Break(Ok(Some(pending.into_guard(fence, lease))));
     }
     // Not in the background: after an error, this process may be about to end.
     let _ = limit.bound(store, Box::pin(pending.release_now().map(Ok)).as_mut()).await;
@@ -139,13 +138,15 @@ pub(super) async fn adopt(lock: &Lock, old: &Token) -> Result<Guard, Error> {
     let mut pending = PendingAcquire::new(lock, Token::of(&lock.holder)?, None)?;
     pending.start_request();
     pending.exposure = Exposure::Lease;
-    let new = pending.token()?;
-    let answer = lock.shared.queues.store().adopt(&lock.keys, old, &new).await;
+    let new = &pending.request.token;
+    let answer = lock.shared.queues.store().adopt(&lock.keys, old, new).await;
     if !answer.as_ref().map_or_else(Error::may_have_happened, Option::is_some) {
         pending.exposure = Exposure::Nothing;
     }
-    let Some(adopted) = answer? else { return Err(gone(lock)) };
-    lock.shared.queues.mark_held(&lock.keys, &new);
+    let Some(adopted) = answer? else {
+        return Err(NotHeld { lock: lock.name().to_owned(), why: LossReason::Gone }.into());
+    };
+    lock.shared.queues.mark_held(&lock.keys, new);
     let lease = Lease::new(lock.options.lease, adopted.lease_left, pending.sent, Instant::now());
     let confirmed =
         pending.confirm_with_replicas(&TimeLimit::new(Wait::None, lock.shared.queues.store(), Instant::now()), lease).await;
@@ -154,11 +155,7 @@ pub(super) async fn adopt(lock: &Lock, old: &Token) -> Result<Guard, Error> {
         confirmed?;
         return Err(no_quorum(lock));
     };
-    pending.into_guard(adopted.fence, lease).ok_or_else(|| gone(lock))
-}
-
-fn gone(lock: &Lock) -> Error {
-    NotHeld { lock: lock.name().to_owned(), why: LossReason::Gone }.into()
+    Ok(pending.into_guard(adopted.fence, lease))
 }
 
 pub(super) fn no_quorum(lock: &Lock) -> Error {
@@ -177,8 +174,9 @@ pub(super) enum Exposure {
 /// An acquire under way. Dropping it releases its token if the store may have received it.
 pub(super) struct PendingAcquire<'a> {
     lock: &'a Lock,
-    /// `None` once a guard has the token.
-    request: Option<AcquireRequest>,
+    request: AcquireRequest,
+    /// False once a guard has the token, or the token is released.
+    owns_token: bool,
     runtime: Handle,
     /// When the last attempt was sent, and by which route if replicas are to be asked about it.
     sent: Instant,
@@ -202,7 +200,8 @@ impl<'a> PendingAcquire<'a> {
     pub(super) fn new(lock: &'a Lock, token: Token, ticket: Option<Ticket<Stake>>) -> Result<Self, Error> {
         Ok(Self {
             lock,
-            request: Some(lock.request(token)),
+            request: lock.request(token),
+            owns_token: true,
             runtime: runtime()?,
             sent: Instant::now(),
             route: None,
@@ -224,10 +223,6 @@ impl<'a> PendingAcquire<'a> {
         self.route = route(self.lock.shared.queues.store(), &self.lock.keys, self.lock.options.demand);
     }
 
-    fn token(&self) -> Result<Token, Error> {
-        self.request.as_ref().map(|request| request.token.clone()).ok_or_else(|| gone(self.lock))
-    }
-
     /// Gets the lock from the store; `None` if the time is up before.
     pub(super) async fn obtain(&mut self, limit: &TimeLimit) -> Result<Option<(u64, Lease)>, Error> {
         match self.take(limit).await? {
@@ -243,7 +238,7 @@ impl<'a> PendingAcquire<'a> {
         let mut must_ask = limit.wait == Wait::None || self.exposure > Exposure::Nothing;
         loop {
             let mut queueing = QueueMode { joins: false, fair: lock.options.fair, brief: false };
-            let direct = lock.shared.queues.begin_attempt(&lock.keys, self.token()?, lock.options.places, must_ask);
+            let direct = lock.shared.queues.begin_attempt(&lock.keys, self.request.token.clone(), lock.options.places, must_ask);
             if let Some(direct) = &direct {
                 queueing.joins = direct.joins && limit.wait != Wait::None;
                 match self.attempt(direct, queueing).await {
@@ -263,7 +258,7 @@ impl<'a> PendingAcquire<'a> {
                 }
                 Some(Wakeup::AskAgain) => None,
                 Some(Wakeup::Failed(error)) => return Err(error),
-                None => return self.last_error().map_or(Ok(None), Err),
+                None => return self.waiter.as_ref().and_then(WaiterHandle::last_error).map_or(Ok(None), Err),
             };
             // The replicas of a quorum have to show a full lease. One that knows only the short grant would end the lock too soon.
             if let Some((fence, lease)) =
@@ -312,15 +307,14 @@ impl<'a> PendingAcquire<'a> {
     async fn confirm_grant(&mut self) -> Result<Option<(u64, Lease)>, Error> {
         let Lock { shared, keys, options, .. } = self.lock;
         self.start_request();
-        let fence = shared.queues.store().confirm(keys, &self.token()?, options.lease).await?;
+        let fence = shared.queues.store().confirm(keys, &self.request.token, options.lease).await?;
         let now = Instant::now();
         Ok(fence.zip(Some(self.full_lease(now)).filter(|lease| !lease.is_over(now))))
     }
 
     async fn attempt(&mut self, direct: &DirectAttempt<'_>, queueing: QueueMode) -> Result<Attempt, Error> {
         self.start_request();
-        let Some(request) = &self.request else { return Err(gone(self.lock)) };
-        let lock = self.lock;
+        let (lock, request) = (self.lock, &self.request);
         if queueing.joins {
             self.in_use = Some(TokenInUse::begin(&request.token));
         }
@@ -328,14 +322,13 @@ impl<'a> PendingAcquire<'a> {
         let before = std::mem::replace(&mut self.exposure, Exposure::Lease);
         let answer = lock.shared.queues.store().attempt(&lock.keys, request, queueing).await;
         let now = Instant::now();
-        let request = request.clone();
         match &answer {
             // A lease that has ended by now is no lock. The attempt can be repeated with the same token.
             Ok(Attempt::Acquired { fence }) if self.full_lease(now).is_over(now) => {
                 return Ok(Attempt::Busy { lease_left: None, fence: *fence });
             }
             Ok(answer) => {
-                direct.record_answer(answer, &request.token, self.sent);
+                direct.record_answer(answer, self.sent);
                 if matches!(answer, Attempt::Busy { .. }) {
                     self.exposure = if queueing.joins { before.max(Exposure::Place) } else { before };
                 }
@@ -353,15 +346,15 @@ impl<'a> PendingAcquire<'a> {
         queueing: QueueMode,
         deadline: Option<Instant>,
     ) -> Result<Option<Wakeup>, Error> {
-        let (Some(request), Some(ticket)) = (self.request.clone(), self.ticket.as_ref()) else { return Ok(None) };
+        let Some(ticket) = &self.ticket else { return Ok(None) };
         let Lock { shared, keys, options, .. } = self.lock;
-        let token = request.token.clone();
+        let (request, token) = (self.request.clone(), &self.request.token);
         // A grant comes from the server of this route, unless the connection ends first.
         self.route = route(shared.queues.store(), keys, options.demand);
         // Before it joins, because the queue ends the rest when the waiter's turn comes.
         let may_have_lease = self.exposure == Exposure::Lease || self.holds_others || token.has_stray_request();
         ticket.set_phase(if may_have_lease { Phase::Due } else { Phase::Resting });
-        let in_use = self.in_use.insert(TokenInUse::begin(&token));
+        let in_use = self.in_use.insert(TokenInUse::begin(token));
         let waiter =
             self.waiter.insert(shared.queues.join(self.lock, request, queueing, self.full_lease, ticket.clone(), &self.runtime));
         // Not sooner: a grant for the place that was asked for may have arrived already.
@@ -372,7 +365,7 @@ impl<'a> PendingAcquire<'a> {
             in_use.called().await;
             (self.ready_since, self.exposure) = (Some(Instant::now()), Exposure::Lease);
             ticket.set_phase(Phase::Due);
-            if let Err(error) = shared.queues.store().report_ready(keys, &token).await {
+            if let Err(error) = shared.queues.store().report_ready(keys, token).await {
                 tracing::debug!(lock = keys.name(), %error, "not reported as ready: the grant will be confirmed");
             }
         };
@@ -409,11 +402,6 @@ impl<'a> PendingAcquire<'a> {
         Ok(wakeup)
     }
 
-    /// The last error, if the store has not answered since.
-    fn last_error(&self) -> Option<Error> {
-        self.waiter.as_ref().and_then(WaiterHandle::last_error)
-    }
-
     fn full_lease(&self, now: Instant) -> Lease {
         let length = self.lock.options.lease;
         Lease::new(length, length.map(Millis::duration), self.sent, now)
@@ -445,21 +433,24 @@ impl<'a> PendingAcquire<'a> {
     }
 
     async fn confirm_with_replicas(&self, limit: &TimeLimit, lease: Lease) -> Result<Option<Lease>, Error> {
-        confirm_lease(self.confirm_target(), &self.token()?, limit, lease).await
+        confirm_lease(self.confirm_target(), &self.request.token, limit, lease).await
     }
 
     fn confirm_target(&self) -> ConfirmTarget<'a> {
         confirm_target(self.lock, self.route, self.token_is_new)
     }
 
+    /// The place in the store's queue that a release has to give up.
+    fn place(&self) -> Option<&AcquireRequest> {
+        self.in_use.is_some().then_some(&self.request)
+    }
+
     /// Releases the lock now. If the outcome is not known, the background repeats it.
     async fn release_now(mut self) {
-        let Some(request) = &self.request else { return };
         let Lock { shared, keys, .. } = self.lock;
-        let withdraws = self.in_use.is_some().then_some(request);
-        if release_and_hand_off(&shared.queues, keys, &request.token, withdraws).await.is_ok() {
-            shared.queues.mark_released(keys, &request.token);
-            self.request = None;
+        if release_and_hand_off(&shared.queues, keys, &self.request.token, self.place()).await.is_ok() {
+            shared.queues.mark_released(keys, &self.request.token);
+            self.owns_token = false;
         }
     }
 
@@ -470,41 +461,40 @@ impl<'a> PendingAcquire<'a> {
             Some(true) => Exposure::Place,
             None => Exposure::Lease,
         });
-        let is_stray = self.request.as_ref().is_some_and(|request| request.token.has_stray_request());
-        self.exposure = if is_stray { Exposure::Lease } else { self.exposure.max(left) };
+        self.exposure = if self.request.token.has_stray_request() { Exposure::Lease } else { self.exposure.max(left) };
         self.exposure == Exposure::Lease
     }
 
     /// Releases what the token may have before the call returns, because its process may be about to end. The drop still repeats
     /// the release, for a request that arrives late.
     pub(super) async fn withdraw(&mut self) {
-        let Some(request) = &self.request else { return };
         self.ticket.iter().for_each(|ticket| ticket.set_phase(Phase::Due));
-        let release = HandoffOffer::release(None, &request.token, self.in_use.is_some().then_some(request));
+        let release = HandoffOffer::release(None, &self.request.token, self.place());
         let _ = self.lock.shared.queues.store().release(&self.lock.keys, release).await;
     }
 
     /// Leaves the token to another guard that has it too.
     pub(super) fn transfer_token(mut self) {
-        self.request = None;
+        self.owns_token = false;
     }
 
     /// Returns a guard of the lock that was acquired.
-    pub(super) fn into_guard(mut self, fence: u64, lease: Lease) -> Option<Guard> {
+    pub(super) fn into_guard(mut self, fence: u64, lease: Lease) -> Guard {
         tracing::debug!(lock = self.lock.name(), fence, "acquired");
-        let token = self.request.take()?.token;
-        Some(Guard::new(HeldState::new(self.lock, token, fence, lease, self.runtime.clone(), self.in_use.take())))
+        self.owns_token = false;
+        HeldState::guard(self.lock, self.request.token.clone(), fence, lease, self.runtime.clone(), self.in_use.take())
     }
 }
 
 impl Drop for PendingAcquire<'_> {
     fn drop(&mut self) {
         let may_have_lease = self.leave_queue();
-        let Some(request) = self.request.take_if(|_| self.exposure > Exposure::Nothing) else { return };
-        let until = PendingRelease::until(request.lease, None, Instant::now());
-        let (token, withdraws) = (request.token.clone(), self.in_use.is_some().then_some(request));
-        let release =
-            PendingRelease { lock: Arc::clone(&self.lock.keys), token, withdraws, until, may_arrive_late: true, may_have_lease };
+        if !self.owns_token || self.exposure == Exposure::Nothing {
+            return;
+        }
+        let until = PendingRelease::until(self.request.lease, None, Instant::now());
+        let (lock, token, withdraws) = (self.lock.keys.clone(), self.request.token.clone(), self.place().cloned());
+        let release = PendingRelease { lock, token, withdraws, until, may_arrive_late: true, may_have_lease };
         self.lock.shared.background.release(release, &self.lock.owner, &self.runtime);
     }
 }

@@ -3,7 +3,6 @@
 //!
 //! A release begins on its caller's runtime. If that runtime idles or ends, the runtime for renewals takes the release over.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -51,7 +50,7 @@ enum Sender {
 /// A token to release.
 #[derive(Debug, Clone)]
 pub(super) struct PendingRelease {
-    pub(super) lock: Arc<LockKeys>,
+    pub(super) lock: LockKeys,
     pub(super) token: Token,
     /// The place in the store's queue that is given up with it.
     pub(super) withdraws: Option<AcquireRequest>,
@@ -182,14 +181,8 @@ pub(super) async fn release_unclaimed_grant(queues: WaitQueues, lock: LockKeys, 
     tracing::debug!(lock = lock.name(), "granted to a waiter that has left");
     let until = after(Instant::now(), MAX_GRANT);
     for lock in possible_modes(&lock) {
-        let pending = PendingRelease {
-            lock: Arc::new(lock),
-            token: token.clone(),
-            withdraws: None,
-            until,
-            may_arrive_late: false,
-            may_have_lease: true,
-        };
+        let pending =
+            PendingRelease { lock, token: token.clone(), withdraws: None, until, may_arrive_late: false, may_have_lease: true };
         release_until_done(queues.clone(), pending, owner.clone(), Sender::Caller).await;
     }
 }
@@ -211,10 +204,8 @@ pub(super) async fn release_and_hand_off(
     token: &Token,
     withdraws: Option<&AcquireRequest>,
 ) -> Result<ReleaseOutcome, Error> {
-    let handoff = queues.begin_handoff(lock);
-    let offer = handoff.offer.clone();
-    let release = HandoffOffer::release(offer.as_ref(), token, withdraws);
-    let answer = queues.store().release(lock, release).await;
+    let mut handoff = queues.begin_handoff(lock);
+    let answer = queues.store().release(lock, HandoffOffer::release(handoff.offer.as_ref(), token, withdraws)).await;
     handoff.complete(answer.as_ref().ok().copied());
     if matches!(answer, Ok(ReleaseOutcome::Passed { .. })) {
         metrics::passed_on();

@@ -158,6 +158,12 @@ impl AnyGuard {
         self.parts().iter().map(Guard::name)
     }
 
+    #[cfg(feature = "component")]
+    pub(crate) fn class(&self) -> Option<&str> {
+        let Self::OneName(guard) = self else { return None };
+        guard.class.as_deref()
+    }
+
     pub(super) fn parts(&self) -> &[Guard] {
         match self {
             Self::OneName(guard) => slice::from_ref(guard),
@@ -235,14 +241,6 @@ impl AnyLock {
         let mut lock = lock.clone();
         lock.member.as_mut()?.caller = Some(caller.clone());
         Some(Self::OneName(lock))
-    }
-}
-
-#[cfg(feature = "component")]
-impl AnyGuard {
-    pub(crate) fn class(&self) -> Option<&str> {
-        let Self::OneName(guard) = self else { return None };
-        guard.class.as_deref()
     }
 }
 

@@ -1,6 +1,7 @@
 //! A held lock.
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -56,7 +57,7 @@ impl LockHolder for Guard {
     fn token_in(&self, store: &dyn Store) -> Option<(&LockKeys, &Token)> {
         let held = &*self.held;
         let is_beside = std::ptr::addr_eq(store, held.shared.queues.store()) && store.locate(held.lock.key()).has_all_keys;
-        (is_beside && held.is_proved_by_token()).then_some((&*held.lock, &held.token))
+        (is_beside && held.is_proved_by_token()).then_some((&held.lock, &held.token))
     }
 }
 
@@ -67,10 +68,6 @@ impl LockHolder for MultiGuard {
 }
 
 impl Guard {
-    pub(super) fn new(held: Arc<HeldState>) -> Self {
-        Self { held, class: None }
-    }
-
     /// A number strictly larger than that of every earlier holder of this lock. Send it along with what the lock protects, and
     /// let the receiver refuse smaller ones.
     ///
@@ -214,7 +211,7 @@ impl Guard {
     pub async fn release(&self) -> Result<(), Error> {
         let held = &self.held;
         let hold_span = held.give_up(LossReason::Released)?;
-        let _unless_settled = ReleaseOnDrop { held };
+        let _unless_settled = DropGuard::new(held, |held| held.release_in_background());
         let span = step_span!(DEBUG, parent: &hold_span, "release", lock = self.name(), fence = self.fence());
         let mut release = pin!(spans::in_span(span, self.release_in_store()));
         let mut call = held.shared.background.supervise(Stake::Release(Arc::clone(held)), RELEASE_PATIENCE, &held.runtime);
@@ -276,13 +273,14 @@ impl Guard {
         let renewal = [held.renewal_request(lease)];
         let store = held.lease_store().await;
         let (sent, route) = (Instant::now(), held.route(store));
-        let mut uncertain = UncertainRenewal { held, sent, known: false };
+        // If this call ends before it has the answer, the outcome of the renewal is not known.
+        let uncertain = DropGuard::new(sent, |sent| held.record_unanswered_renewal(Some(sent)));
         let Some(mut status) = store.renew(&renewal).await.pop().transpose()? else { return Ok(()) };
         if may_shorten && lease.is_some_and(|lease| status.exceeds(lease)) {
             status = held.reset(store, lease).await.unwrap_or(Ok(status))?;
         }
         let status = held.confirm_with_replicas(store, status, sent, route, RenewalWaiter::Caller).await?;
-        uncertain.known = true;
+        DropGuard::dismiss(uncertain);
         held.record_renewal(status, sent)
     }
 
@@ -325,31 +323,5 @@ impl Drop for Guard {
         // Fails if the lock was lost or released before, and then there is nothing to do.
         let _ = self.held.give_up(LossReason::Released);
         self.held.release_in_background();
-    }
-}
-
-/// Continues a release in the background if it is dropped before the release has succeeded.
-struct ReleaseOnDrop<'a> {
-    held: &'a HeldState,
-}
-
-impl Drop for ReleaseOnDrop<'_> {
-    fn drop(&mut self) {
-        self.held.release_in_background();
-    }
-}
-
-/// A renewal under way. If it is dropped before its answer is recorded, it counts as a renewal with unknown outcome.
-struct UncertainRenewal<'a> {
-    held: &'a Arc<HeldState>,
-    sent: Instant,
-    known: bool,
-}
-
-impl Drop for UncertainRenewal<'_> {
-    fn drop(&mut self) {
-        if !self.known {
-            self.held.record_uncertain_renewal(self.sent);
-        }
     }
 }

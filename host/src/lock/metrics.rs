@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::options::{Kind, ValidatedOptions};
+use super::options::Kind;
 use crate::error::{Error, LossReason};
 use crate::names::LockMode;
 use crate::telemetry::recorders::{Metric, RaisedGauge, to_recorders};
@@ -71,17 +71,12 @@ pub fn describe() {
 /// Describes a lock in metrics and spans.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Labels {
-    mode: LockMode,
-    kind: Kind,
-    among_several: bool,
+    pub(super) mode: LockMode,
+    pub(super) kind: Kind,
+    pub(super) among_several: bool,
 }
 
 impl Labels {
-    /// The labels of a lock in this mode, with these options.
-    pub(super) const fn of(mode: LockMode, options: &ValidatedOptions) -> Self {
-        Self { mode, kind: options.kind(), among_several: options.among_several }
-    }
-
     /// `simple` or `quorum`.
     pub(super) const fn kind(self) -> &'static str {
         match self.kind {
@@ -156,18 +151,14 @@ const OUTCOMES: [&str; 4] = ["acquired", "busy", "failed", "cancelled"];
 #[derive(Debug)]
 pub(super) struct AcquireTimer {
     labels: Labels,
-    since: Instant,
+    pub(super) began: Instant,
     outcome: Outcome,
 }
 
 impl AcquireTimer {
     /// Starts when an acquire begins.
     pub(super) fn begin(labels: Labels) -> Self {
-        Self { labels, since: Instant::now(), outcome: Outcome::Cancelled }
-    }
-
-    pub(super) fn began(&self) -> Instant {
-        self.since
+        Self { labels, began: Instant::now(), outcome: Outcome::Cancelled }
     }
 
     /// Records the outcome.
@@ -182,7 +173,7 @@ impl AcquireTimer {
 
 impl Drop for AcquireTimer {
     fn drop(&mut self) {
-        self.labels.times().waits[self.outcome as usize].record(self.since.elapsed());
+        self.labels.times().waits[self.outcome as usize].record(self.began.elapsed());
     }
 }
 

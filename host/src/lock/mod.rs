@@ -137,13 +137,11 @@ impl Locks {
     pub fn new(store: Arc<dyn Store>) -> Self {
         metrics::describe();
         let queues = WaitQueues::new(store);
-        let background = Background::new(queues.clone());
-        let (watchdog, long_waits) = (Watchdog::default(), MentionedNames::default());
         let shared = Shared {
-            background,
+            background: Background::new(queues.clone()),
             queues,
-            watchdog,
-            long_waits,
+            watchdog: Watchdog::default(),
+            long_waits: MentionedNames::default(),
             #[cfg(any(feature = "component", test))]
             loads: overload::Loads::default(),
             long_holds: WeakSet::default(),
@@ -243,7 +241,7 @@ impl Locks {
 
     fn open_mode(&self, name: &str, mode: LockMode, options: ValidatedOptions) -> Result<Lock, Error> {
         self.check_apart_from_caches(name)?;
-        let keys = Arc::new(LockKeys::with_mode(&self.prefix, name, mode)?);
+        let keys = LockKeys::with_mode(&self.prefix, name, mode)?;
         let (shared, retry_error) = (Arc::clone(&self.shared), Arc::default());
         let demand = options.demand.filter(|_| self.shared.queues.store().replicas().is_some());
         let options = ValidatedOptions { handoff_lease: self.handoff_lease, demand, ..options };
@@ -269,7 +267,7 @@ impl Locks {
 #[derive(Debug, Clone)]
 pub struct Lock {
     shared: Arc<Shared>,
-    keys: Arc<LockKeys>,
+    keys: LockKeys,
     options: ValidatedOptions,
     holder: Holder,
     owner: Owner,
@@ -317,7 +315,7 @@ impl Lock {
         self.owner.charge(1).inspect_err(|why| spans::fail(&span, why.error_type()))?;
         let (waiting, step) = (metrics::AcquireTimer::begin(labels), spans::RunningStep::of(&span));
         let (waiter, acquire) = (LockWaiter { first: self, others: &[] }, pin!(acquire::acquire(self, wait).instrument(span)));
-        let outcome = self.owner.while_open(pin!(watch(waiter, waiting.began(), acquire))).await;
+        let outcome = self.owner.while_open(pin!(watch(waiter, waiting.began, acquire))).await;
         waiting.end(&outcome);
         step.end(&outcome);
         outcome
@@ -334,7 +332,7 @@ impl Lock {
 
     /// The labels for metrics and spans.
     fn labels(&self) -> metrics::Labels {
-        metrics::Labels::of(self.keys.share(), &self.options)
+        metrics::Labels { mode: self.keys.share(), kind: self.options.kind(), among_several: self.options.among_several }
     }
 
     /// How many permits are free. A lock that is no semaphore has one.

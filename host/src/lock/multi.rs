@@ -83,7 +83,7 @@ impl MultiLock {
         first.owner.charge(names).inspect_err(|why| spans::fail(&span, why.error_type()))?;
         let (waiting, step) = (metrics::AcquireTimer::begin(labels), spans::RunningStep::of(&span));
         let acquire = pin!(acquire(&self.locks, wait).instrument(span));
-        let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began(), acquire))).await;
+        let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began, acquire))).await;
         waiting.end(&outcome);
         step.end(&outcome);
         outcome
@@ -260,7 +260,6 @@ struct PendingAcquireAll<'a> {
     locks: &'a [Lock],
     keys: Vec<LockKeys>,
     request: AcquireRequest,
-    fair: bool,
     runtime: Handle,
     /// The route of the last attempt at all locks, if replicas are to be asked about it.
     route: Option<Route>,
@@ -276,22 +275,11 @@ struct PendingAcquireAll<'a> {
 impl<'a> PendingAcquireAll<'a> {
     /// `renewed` are the same locks, with the options that hold them while it waits for the others.
     fn new(locks: &'a [Lock], renewed: &'a [Lock], request: AcquireRequest, ticket: Ticket<Stake>) -> Result<Self, Error> {
-        let first = locks.first().ok_or(Invalid::NoNames)?.options;
         let pending = |lock| PendingAcquire::new(lock, request.token.clone(), Some(ticket.clone()));
         let remaining = renewed.iter().map(pending).collect::<Result<_, _>>()?;
-        let (keys, runtime) = (locks.iter().map(|lock| LockKeys::clone(&lock.keys)).collect(), runtime()?);
-        Ok(Self {
-            _in_use: TokenInUse::begin(&request.token),
-            locks,
-            keys,
-            request,
-            fair: first.fair,
-            runtime,
-            route: None,
-            held: Vec::new(),
-            remaining,
-            ticket,
-        })
+        let (keys, runtime) = (locks.iter().map(|lock| lock.keys.clone()).collect(), runtime()?);
+        let in_use = TokenInUse::begin(&request.token);
+        Ok(Self { locks, keys, request, runtime, route: None, held: Vec::new(), remaining, _in_use: in_use, ticket })
     }
 
     /// Continues if the acquire needs a new token, and with an error if it should pause first.
@@ -400,7 +388,7 @@ impl<'a> PendingAcquireAll<'a> {
         self.route = route(store, &last.keys, last.options.demand);
         let before: Vec<_> =
             self.remaining.iter_mut().map(|pending| std::mem::replace(&mut pending.exposure, Exposure::Lease)).collect();
-        let answer = store.attempt_all(&self.keys, &self.request, self.fair).await;
+        let answer = store.attempt_all(&self.keys, &self.request, last.options.fair).await;
         let changed =
             answer.as_ref().map_or_else(Error::may_have_happened, |answer| matches!(answer, AttemptAll::Acquired { .. }));
         if !changed {
@@ -418,7 +406,7 @@ impl<'a> PendingAcquireAll<'a> {
         while let Some(pending) = self.remaining.front_mut() {
             pending.holds_others = !self.held.is_empty();
             let Some((fence, lease)) = pending.obtain(limit).await? else { return Ok(false) };
-            if let Some(guard) = self.remaining.pop_front().and_then(|pending| pending.into_guard(fence, lease)) {
+            if let Some(guard) = self.remaining.pop_front().map(|pending| pending.into_guard(fence, lease)) {
                 self.ticket.change(|stake| stake.of_acquire().map(|stake| stake.held.push(Arc::clone(&guard.held))));
                 self.held.push(guard);
             }
@@ -444,7 +432,7 @@ impl<'a> PendingAcquireAll<'a> {
         self.remaining.into_iter().for_each(PendingAcquire::transfer_token);
         let guard = |(lock, in_use): (&Lock, TokenInUse)| {
             lock.shared.queues.mark_held(&lock.keys, token);
-            Guard::new(HeldState::new(lock, token.clone(), fence, lease, self.runtime.clone(), Some(in_use)))
+            HeldState::guard(lock, token.clone(), fence, lease, self.runtime.clone(), Some(in_use))
         };
         tracing::debug!(names = self.locks.len(), fence, "acquired");
         MultiGuard::new(fence, self.locks.iter().zip(in_use).map(guard).collect())

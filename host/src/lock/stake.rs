@@ -30,9 +30,9 @@ pub(super) enum Stake {
 pub(super) struct AcquireStake {
     shared: Arc<Shared>,
     owner: Owner,
-    first: Arc<LockKeys>,
+    first: LockKeys,
     /// The further names of a lock over several names, and those that it has so far.
-    others: Vec<Arc<LockKeys>>,
+    others: Vec<LockKeys>,
     pub(super) held: Vec<Arc<HeldState>>,
     pub(super) request: AcquireRequest,
 }
@@ -45,8 +45,8 @@ impl TakeBacks {
     /// Supervises the acquire's next token.
     pub(super) fn supervise(&self, first: &Lock, others: &[Lock], request: AcquireRequest) -> Result<Supervised<Stake>, Error> {
         let (shared, owner, patience) = (Arc::clone(&first.shared), first.owner.clone(), request.kept.duration());
-        let others = others.iter().map(|lock| Arc::clone(&lock.keys)).collect();
-        let stake = AcquireStake { shared, owner, first: Arc::clone(&first.keys), others, held: Vec::new(), request };
+        let others = others.iter().map(|lock| lock.keys.clone()).collect();
+        let stake = AcquireStake { shared, owner, first: first.keys.clone(), others, held: Vec::new(), request };
         let call = first.shared.background.supervise(Stake::Acquire(stake), patience, &runtime()?);
         if let Some(further) = self.0.checked_sub(PROMPT_TAKE_BACKS) {
             call.extend_work(4_u32.saturating_pow(further + 1));

@@ -1,9 +1,11 @@
 //! Explains what an acquire waits for.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::mem::DropGuard;
+use std::sync::Mutex;
 
 use crate::error::Error;
+use crate::util::lock;
 
 /// What an acquire that is under way waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,27 +35,13 @@ pub(super) struct RetryError(Mutex<Option<Error>>);
 
 impl RetryError {
     /// Sets the error until the returned value is dropped.
-    pub(super) fn set(&self, error: Error) -> RetryErrorGuard<'_> {
-        *self.error() = Some(error);
-        RetryErrorGuard(self)
+    pub(super) fn set(&self, error: Error) -> impl Drop {
+        *lock(&self.0) = Some(error);
+        DropGuard::new(&self.0, |error| *lock(error) = None)
     }
 
     /// The error, if one is set.
     pub(super) fn get(&self) -> Option<Error> {
-        self.error().clone()
-    }
-
-    fn error(&self) -> MutexGuard<'_, Option<Error>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Clears the error when it is dropped.
-#[derive(Debug)]
-pub(super) struct RetryErrorGuard<'a>(&'a RetryError);
-
-impl Drop for RetryErrorGuard<'_> {
-    fn drop(&mut self) {
-        *self.0.error() = None;
+        lock(&self.0).clone()
     }
 }

@@ -1,9 +1,8 @@
 //! The state of one held lock, shared by its guard and the watchdog: until when it is held, when it is renewed, and how it ends.
 
 use std::fmt;
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -21,12 +20,12 @@ use crate::lock::leftovers::LONG_LEASE;
 use crate::lock::owner::Owner;
 use crate::lock::quorum::{ConfirmTarget, ConfirmTime, RenewalWaiter, confirm, route};
 use crate::lock::wait_queue::TokenInUse;
-use crate::lock::{Lock, Shared, metrics};
+use crate::lock::{Guard, Lock, Shared, metrics};
 use crate::names::LockKeys;
 use crate::spans::{self, step_span};
 use crate::store::{Demand, LeaseStatus, LockSelection, Renewal, Route, Store, Token};
 use crate::telemetry::fallback::Fallback;
-use crate::util::schedule::ScheduleEntry;
+use crate::util::{self, schedule::ScheduleEntry};
 
 /// How late the notification of a grant may arrive at most.
 const LATE_GRANT: Duration = Duration::from_secs(10);
@@ -34,7 +33,7 @@ const LATE_GRANT: Duration = Duration::from_secs(10);
 /// A lock that is or was held.
 pub(in crate::lock) struct HeldState {
     pub(in crate::lock) shared: Arc<Shared>,
-    pub(in crate::lock) lock: Arc<LockKeys>,
+    pub(in crate::lock) lock: LockKeys,
     pub(in crate::lock) owner: Owner,
     pub(in crate::lock) token: Token,
     pub(in crate::lock) fence: u64,
@@ -77,20 +76,20 @@ struct State {
 }
 
 impl HeldState {
-    /// A lock that was just acquired. The watchdog confirms it if it was granted by a handoff, and renews it if the options say
+    /// The guard of a lock that was just acquired. The watchdog confirms it if it was granted by a handoff, and renews it if the options say
     /// so.
-    pub(in crate::lock) fn new(
+    pub(in crate::lock) fn guard(
         lock: &Lock,
         token: Token,
         fence: u64,
         lease: Lease,
         runtime: Handle,
         in_use: Option<TokenInUse>,
-    ) -> Arc<Self> {
+    ) -> Guard {
         let (now, labels) = (Instant::now(), lock.labels());
         let held = Arc::new(Self {
             shared: Arc::clone(&lock.shared),
-            lock: Arc::clone(&lock.keys),
+            lock: lock.keys.clone(),
             owner: lock.owner.clone(),
             token,
             fence,
@@ -129,7 +128,7 @@ impl HeldState {
         held.note_long_hold(&state, Duration::ZERO, now);
         held.schedule_renewal(&mut state, now);
         drop(state);
-        held
+        Guard { held, class: None }
     }
 
     /// Protects the lock from the deletion of a tenant's data, before this much time is added to it.
@@ -180,8 +179,7 @@ impl HeldState {
     pub(in crate::lock) async fn lost(&self) -> LossReason {
         loop {
             // Listens before it checks, so that no change is missed.
-            let mut changed = pin!(self.changed.notified());
-            changed.as_mut().enable();
+            let changed = self.changed.notified();
             match self.check_lease(Instant::now()).map(|lease| lease.ends()) {
                 Err(why) => return why,
                 Ok(None) => changed.await,
@@ -347,25 +345,14 @@ impl HeldState {
     ) -> Option<Result<LeaseStatus, Error>> {
         let sent = Instant::now();
         self.state().lease.open_resets += 1;
-        self.record_uncertain_renewal(sent);
+        self.record_unanswered_renewal(Some(sent));
         let answer = store.renew(&[Renewal { may_shorten: true, ..self.renewal_request(lease) }]).await.pop()?;
         if !answer.as_ref().is_err_and(Error::may_have_happened) {
             // Answers to requests that were under way meanwhile may be from before the reset.
-            self.record_uncertain_renewal(sent);
+            self.record_unanswered_renewal(Some(sent));
             self.state().lease.open_resets -= 1;
         }
         Some(answer)
-    }
-
-    /// Records that a renewal of `sent` may or may not have been done.
-    pub(in crate::lock) fn record_uncertain_renewal(self: &Arc<Self>, sent: Instant) {
-        let mut state = self.state();
-        if state.lost.is_none() {
-            let now = Instant::now();
-            state.lease.record_uncertain_renewal(sent, now);
-            self.schedule_renewal(&mut state, now);
-            self.changed.notify_waiters();
-        }
     }
 
     pub(in crate::lock) fn not_held(&self, why: LossReason) -> Error {
@@ -398,7 +385,7 @@ impl HeldState {
 
     /// A request that renews the lock's lease.
     pub(in crate::lock) fn renewal_request(&self, lease: Option<Millis>) -> Renewal {
-        Renewal { lock: LockKeys::clone(&self.lock), token: self.token.clone(), lease, may_shorten: false }
+        Renewal { lock: self.lock.clone(), token: self.token.clone(), lease, may_shorten: false }
     }
 
     /// Records that the watchdog's renewal of `sent` failed, or that its outcome is not known.
@@ -409,15 +396,15 @@ impl HeldState {
             return;
         }
         tracing::debug!(parent: &state.span, lock = self.lock.name(), %error, "not renewed yet, will retry");
-        state.renewal_failures.get_or_insert_with(|| RenewalFailures::begin(sent)).record(error);
+        state.renewal_failures.get_or_insert_with(|| RenewalFailures::begin(sent)).error = Some(error.clone());
         state.lease.record_uncertain_renewal(sent, now);
         self.changed.notify_waiters();
         let retry = state.lease.retry_at(now);
         state.schedule_entry = Some(self.shared.watchdog.add(self, retry, state.lease, state.schedule_entry));
     }
 
-    /// Records that the watchdog ended before it had the answer to a renewal of `sent`; `None` if it did not send one.
-    pub(in crate::lock) fn renewal_unanswered(self: &Arc<Self>, sent: Option<Instant>) {
+    /// Records that a renewal of `sent` may or may not have been done; `None` if one was due and has not been sent.
+    pub(in crate::lock) fn record_unanswered_renewal(self: &Arc<Self>, sent: Option<Instant>) {
         let mut state = self.state();
         if state.lost.is_none() {
             let now = Instant::now();
@@ -433,14 +420,10 @@ impl HeldState {
     fn schedule_renewal(self: &Arc<Self>, state: &mut State, now: Instant) {
         // Only renewals let a holder rely on all of a capped extension.
         if !self.renew && state.lease.is_confirmed() && !state.lease.is_capped {
-            self.cancel_renewal(state);
-            return;
+            return self.cancel_renewal(state);
         }
         let due = match state.lease.next_action(now) {
-            LeaseAction::Never => {
-                self.cancel_renewal(state);
-                return;
-            }
+            LeaseAction::Never => return self.cancel_renewal(state),
             LeaseAction::At(due) => due,
             LeaseAction::Due(_) | LeaseAction::Ended => now,
         };
@@ -544,7 +527,7 @@ impl HeldState {
     fn begin_release(&self, state: &mut State, now: Instant) -> PendingRelease {
         state.release_started = true;
         let until = PendingRelease::until(state.lease.length(), state.lease.ends(), now);
-        let (lock, token) = (Arc::clone(&self.lock), self.token.clone());
+        let (lock, token) = (self.lock.clone(), self.token.clone());
         PendingRelease { lock, token, withdraws: None, until, may_arrive_late: false, may_have_lease: true }
     }
 
@@ -579,8 +562,8 @@ impl HeldState {
         match why {
             LossReason::Released | LossReason::HandedOver => tracing::debug!(parent: &span, lock, fence, %why, "ended"),
             _ => {
-                let (why, now) = (LossReport::new(why, state.renewal_failures.as_ref(), state.has_restarted), Instant::now());
-                let without_answer = state.renewal_failures.as_ref().map(|failures| failures.duration(now));
+                let why = LossReport::new(why, state.renewal_failures.as_ref(), state.has_restarted);
+                let without_answer = state.renewal_failures.as_ref().map(|failures| failures.began.elapsed());
                 tracing::warn!(parent: &span, tenant = self.owner.label(), lock, fence, %why, ?without_answer, "lost");
                 spans::fail(&span, "lost");
             }
@@ -588,7 +571,7 @@ impl HeldState {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        util::lock(&self.state)
     }
 }
 

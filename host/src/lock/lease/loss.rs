@@ -1,7 +1,7 @@
 //! Why a guard lost its lock: the errors of its renewals, and since when they failed.
 
 use std::fmt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
@@ -62,9 +62,9 @@ impl fmt::Display for LossReport {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::lock) struct RenewalFailures {
     since: SystemTime,
-    began: Instant,
+    pub(super) began: Instant,
     /// The last error; `None` while there is no answer.
-    error: Option<Error>,
+    pub(super) error: Option<Error>,
     /// Whether the primary has answered, so that only its replicas have not.
     pub(super) awaits_replicas: bool,
 }
@@ -74,21 +74,13 @@ impl RenewalFailures {
     pub(in crate::lock) fn begin(now: Instant) -> Self {
         Self { since: SystemTime::now(), began: now, error: None, awaits_replicas: false }
     }
-
-    /// Records that a renewal has failed.
-    pub(in crate::lock) fn record(&mut self, error: &Error) {
-        self.error = Some(error.clone());
-    }
-
-    /// For how long renewals have failed, by the monotonic clock.
-    pub(in crate::lock) fn duration(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.began)
-    }
 }
 
 impl fmt::Display for RenewalFailures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let since = TimeOfDay(self.since);
+        // The time of day in UTC, as logs have it.
+        let seconds = self.since.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
+        let since = format_args!("{:02}:{:02}:{:02} UTC", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
         match &self.error {
             None if self.awaits_replicas => write!(f, "too few replicas of the store have confirmed a renewal since {since}"),
             None => write!(f, "store has not answered since {since}"),
@@ -103,18 +95,10 @@ impl fmt::Display for RenewalFailures {
     }
 }
 
-/// The time of day in UTC, as logs have it.
-struct TimeOfDay(SystemTime);
-
-impl fmt::Display for TimeOfDay {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = self.0.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
-        write!(f, "{:02}:{:02}:{:02} UTC", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn told(reason: LossReason, error: Option<UnavailableReason>) -> String {

@@ -5,7 +5,7 @@
 //! only the guards in it: those on other servers, and those that become due meanwhile, get a request of their own.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -24,6 +24,7 @@ use crate::lock::quorum::RenewalWaiter;
 use crate::lock::{Shared, metrics};
 use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, Route, Store, renewal_thread};
+use crate::util::lock;
 use crate::util::migrating_task::{self, MigratingTask};
 use crate::util::schedule::{Schedule, ScheduleEntry};
 
@@ -98,7 +99,7 @@ impl Watchdog {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 
@@ -114,8 +115,19 @@ impl Default for Watchdog {
 struct RenewalTask(Arc<Shared>);
 
 impl MigratingTask for RenewalTask {
-    fn run(self) -> impl Future<Output = ()> + Send + 'static {
-        run(self.0)
+    async fn run(self) {
+        let shared = self.0;
+        let mut renewals = FuturesUnordered::new();
+        while let Some(next) = shared.watchdog.next(Instant::now(), !renewals.is_empty()) {
+            match next {
+                Ok(due) => renewals.extend(by_server(shared.queues.store(), due).map(|due| renew(&shared, due))),
+                Err(until) => tokio::select! {
+                    () = shared.watchdog.rescheduled.notified() => {}
+                    Some(()) = renewals.next() => {}
+                    () = sleep_until(until) => {}
+                },
+            }
+        }
     }
 
     fn another(&self, ended: &[Id]) -> Option<Handle> {
@@ -126,20 +138,6 @@ impl MigratingTask for RenewalTask {
             state.task = None;
         }
         another
-    }
-}
-
-async fn run(shared: Arc<Shared>) {
-    let mut renewals = FuturesUnordered::new();
-    while let Some(next) = shared.watchdog.next(Instant::now(), !renewals.is_empty()) {
-        match next {
-            Ok(due) => renewals.extend(by_server(shared.queues.store(), due).map(|due| renew(&shared, due))),
-            Err(until) => tokio::select! {
-                () = shared.watchdog.rescheduled.notified() => {}
-                Some(()) = renewals.next() => {}
-                () = sleep_until(until) => {}
-            },
-        }
     }
 }
 
@@ -160,7 +158,7 @@ struct DueRenewals {
 
 impl Drop for DueRenewals {
     fn drop(&mut self) {
-        self.guards.iter().for_each(|held| held.renewal_unanswered(self.sent));
+        self.guards.iter().for_each(|held| held.record_unanswered_renewal(self.sent));
     }
 }
 
@@ -203,15 +201,9 @@ async fn renew_at(store: &dyn Store, mut due: DueRenewals) {
         let why = UnavailableReason::Failed("no answer to a renewal".to_owned());
         Err(Error::from(Unavailable { store: store.address().to_owned(), why }))
     };
+    let answered = due.guards.iter().zip(routes).zip(answers.into_iter().chain(std::iter::repeat_with(missing)));
     // Concurrently, as some may have to ask replicas that are slow to answer.
-    join_all(
-        due.guards
-            .iter()
-            .zip(routes)
-            .zip(answers.into_iter().chain(std::iter::repeat_with(missing)))
-            .map(|((held, route), answer)| record_answer(store, held, answer, sent, route)),
-    )
-    .await;
+    join_all(answered.map(|((held, route), answer)| record_answer(store, held, answer, sent, route))).await;
     due.guards.clear();
 }
 

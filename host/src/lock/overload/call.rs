@@ -1,6 +1,7 @@
 //! The call that an acquire belongs to: when it has to end, and which locks it has got after a wait.
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -137,18 +138,10 @@ pub(crate) async fn run_until<F: Future>(deadline: Option<Instant>, work: F) -> 
         }
     }
 
-    struct ReportOnDrop(Arc<dyn TimedCall>);
-
-    impl Drop for ReportOnDrop {
-        fn drop(&mut self) {
-            self.0.report_end(false);
-        }
-    }
-
     let mut work = pin!(work);
     let Some(deadline) = deadline else { return work.await };
-    let call = ReportOnDrop(Arc::new(Fixed(deadline, CallWaits::default())));
-    let output = poll_fn(|context| poll_within(Arc::clone(&call.0), || work.as_mut().poll(context))).await;
-    call.0.report_end(true);
+    let call = DropGuard::new(Arc::new(Fixed(deadline, CallWaits::default())), |call| call.report_end(false));
+    let output = poll_fn(|context| poll_within(Arc::<Fixed>::clone(&call), || work.as_mut().poll(context))).await;
+    call.report_end(true);
     output
 }

@@ -6,7 +6,7 @@
 
 use std::borrow::Borrow;
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use foldhash::HashMap;
 use tokio::runtime::Handle;
@@ -23,8 +23,8 @@ use crate::error::Error;
 use crate::names::LockKeys;
 use crate::store::home::Home;
 use crate::store::{AcquireRequest, Attempt, QueueMode, ReleaseOutcome, Store, Token};
-use crate::util::backoff::random;
 use crate::util::supervisor::{Phase, Ticket};
+use crate::util::{self, backoff::random};
 
 mod direct_attempts;
 mod poll_timer;
@@ -137,7 +137,7 @@ impl WaitQueues {
         ticket: Ticket<Stake>,
         runtime: &Handle,
     ) -> WaiterHandle {
-        let (lock, owner): (&LockKeys, _) = (&wanted.keys, &wanted.owner);
+        let (lock, owner) = (&wanted.keys, &wanted.owner);
         // A store that keeps renewals on the caller's runtime may depend on that runtime's clock.
         let may_move = self.store.renewal_runtime(runtime).id() != runtime.id();
         let _entered = runtime.enter();
@@ -199,9 +199,9 @@ impl WaitQueues {
         self.with(lock, |served| served.queue.wait_reason())
     }
 
-    /// Whether callers wait for their turn at the lock.
+    /// Whether callers wait for their turn at the lock, and not only for the replies to their own attempts.
     pub(super) fn has_queued_waiters(&self, lock: &LockKeys) -> bool {
-        self.queues().get(lock.key()).is_some_and(|served| served.queue.has_queued_waiters())
+        self.queues().get(lock.key()).is_some_and(|served| !served.queue.is_empty())
     }
 
     /// Chooses the waiter that the lock is handed to by the release that is about to be sent.
@@ -236,7 +236,7 @@ impl WaitQueues {
     }
 
     fn queues(&self) -> MutexGuard<'_, HashMap<QueueKey, ServedQueue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        util::lock(&self.queues)
     }
 
     #[cfg(test)]
@@ -264,11 +264,11 @@ impl ServedQueue {
 
 impl DirectAttempt<'_> {
     /// Records the store's answer to a request of `sent`.
-    pub(super) fn record_answer(&self, answer: &Attempt, token: &Token, sent: Instant) {
+    pub(super) fn record_answer(&self, answer: &Attempt, sent: Instant) {
         self.queues.with(self.lock, |served| match answer {
-            Attempt::Acquired { .. } => served.queue.mark_held(token.clone()),
+            Attempt::Acquired { .. } => served.queue.mark_held(self.token.clone()),
             Attempt::Busy { lease_left, fence } => {
-                served.queue.record_busy_attempt(token, *lease_left, *fence, sent, Instant::now());
+                served.queue.record_busy_attempt(&self.token, *lease_left, *fence, sent, Instant::now());
             }
         });
     }
@@ -332,11 +332,7 @@ impl Drop for WaiterHandle {
 
 impl Handoff<'_> {
     /// Records the outcome of the release, and wakes the next waiter if it has the lock.
-    pub(super) fn complete(mut self, outcome: Option<ReleaseOutcome>) {
-        self.finish(outcome);
-    }
-
-    fn finish(&mut self, outcome: Option<ReleaseOutcome>) {
+    pub(super) fn complete(&mut self, outcome: Option<ReleaseOutcome>) {
         let Some(offer) = self.offer.take() else { return };
         let woken = self.queues.with(self.lock, |served| {
             let woken = served.queue.on_handoff(&offer, outcome, self.sent, Instant::now());
@@ -349,7 +345,7 @@ impl Handoff<'_> {
 
 impl Drop for Handoff<'_> {
     fn drop(&mut self) {
-        self.finish(None);
+        self.complete(None);
     }
 }
 

@@ -36,7 +36,12 @@ pub(super) struct WaitQueue<R> {
     handoffs: u32,
     /// The woken waiters that may have a full lease, until they are polled.
     unaccepted: Vec<Token>,
-    grants: GrantClock,
+    /// The latest answered request: when it was sent, and the last fence that the store had given.
+    ///
+    /// The notification of a grant does not say when it was made. So a grant counts from when the last request was sent that did not
+    /// know of it yet: the store answers each request with the last fence that it gave, and a grant with a larger fence was made
+    /// later. No clock of the store is trusted.
+    last_fence: Option<(Instant, u64)>,
     timer: PollTimer,
     /// The last error, if the store has not answered since.
     last_error: Option<Error>,
@@ -72,17 +77,15 @@ pub(super) enum QueueAction {
 
 impl<R> WaitQueue<R> {
     pub(super) fn new(now: Instant) -> Self {
-        let (waiters, attempts) = (VecDeque::new(), DirectAttempts::default());
-        let (grants, timer) = (GrantClock::default(), PollTimer::new(now));
         Self {
-            waiters,
+            waiters: VecDeque::new(),
             next_id: 0,
             held: None,
-            attempts,
+            attempts: DirectAttempts::default(),
             handoffs: 0,
             unaccepted: Vec::new(),
-            grants,
-            timer,
+            last_fence: None,
+            timer: PollTimer::new(now),
             last_error: None,
             is_busy: false,
         }
@@ -109,28 +112,14 @@ impl<R> WaitQueue<R> {
     }
 
     /// Whether any caller wants the lock, in the queue or before it joins.
-    pub(super) fn has_waiters(&self) -> bool {
+    fn has_waiters(&self) -> bool {
         !self.waiters.is_empty() || !self.attempts.is_empty()
-    }
-
-    /// Whether a caller waits for its turn, and not only for the reply to an attempt of its own.
-    pub(super) fn has_queued_waiters(&self) -> bool {
-        !self.waiters.is_empty()
-    }
-
-    /// Whether the lock is known to be held, by this process or another.
-    pub(super) fn is_known_busy(&self) -> bool {
-        self.is_busy || self.held.is_some()
     }
 
     /// Leaves the queue, from any position. Returns whether the store may know of the waiter; `None` for one that was woken
     /// before.
     pub(super) fn leave(&mut self, id: WaiterId, now: Instant) -> Option<bool> {
-        let at = self.index_of(id)?;
-        let waiter = self.waiters.remove(at)?;
-        if at == 0 {
-            self.restart_timer(now);
-        }
+        let waiter = self.take_out(id, now)?;
         if waiter.full_lease == FullLease::Offered {
             // The store has to remember for long that this token has left, because the offer may arrive late.
             waiter.request.token.mark_stray_request();
@@ -181,7 +170,9 @@ impl<R> WaitQueue<R> {
     pub(super) fn record_busy(&mut self, lease_left: Option<Duration>, fence: u64, sent: Instant, now: Instant) {
         self.last_error = None;
         self.is_busy = true;
-        self.grants.record_last_fence(fence, sent);
+        if self.last_fence.is_none_or(|(latest, _)| latest <= sent) {
+            self.last_fence = Some((sent, fence));
+        }
         self.timer.on_answer(lease_left, now);
     }
 
@@ -268,16 +259,17 @@ impl<R> WaitQueue<R> {
                 return None;
             }
         };
-        let Some(at) = self.waiters.iter().position(|waiter| waiter.request.token == token) else {
+        let Some(id) = self.waiters.iter().find(|waiter| waiter.request.token == token).map(|waiter| waiter.id) else {
             self.attempts.on_grant(&token, fence);
             return None;
         };
-        let id = self.waiters.get(at)?.id;
         let waiter = self.remove(id, now)?;
         let left = waiter.request.granted().duration();
         self.handoffs = 0;
-        Some(match self.grants.granted_since(fence) {
-            Some(sent) if now.saturating_duration_since(sent) < left => self.grant(waiter, fence, sent),
+        Some(match self.last_fence {
+            Some((sent, before)) if fence > before && now.saturating_duration_since(sent) < left => {
+                self.grant(waiter, fence, sent)
+            }
             _ => (waiter.reply, Wakeup::AskAgain),
         })
     }
@@ -297,11 +289,7 @@ impl<R> WaitQueue<R> {
 
     /// Removes a waiter that is about to be woken.
     fn remove(&mut self, id: WaiterId, now: Instant) -> Option<Waiter<R>> {
-        let at = self.index_of(id)?;
-        let waiter = self.waiters.remove(at)?;
-        if at == 0 {
-            self.restart_timer(now);
-        }
+        let waiter = self.take_out(id, now)?;
         if waiter.full_lease == FullLease::Offered {
             self.unaccepted.push(waiter.request.token.clone());
         }
@@ -315,11 +303,14 @@ impl<R> WaitQueue<R> {
         (waiter.reply, Wakeup::Granted { fence, sent, left })
     }
 
-    /// Restarts the timer for the new first waiter.
-    fn restart_timer(&mut self, now: Instant) {
-        if let Some(first) = self.waiters.front() {
+    /// Takes a waiter out of the queue, and restarts the timer if another one is first then.
+    fn take_out(&mut self, id: WaiterId, now: Instant) -> Option<Waiter<R>> {
+        let at = self.index_of(id)?;
+        let waiter = self.waiters.remove(at)?;
+        if let Some(first) = self.waiters.front().filter(|_| at == 0) {
             self.timer.restart(first.poll_interval, now);
         }
+        Some(waiter)
     }
 
     /// What to do now. `random` shortens the poll interval.
@@ -514,7 +505,7 @@ impl<R> WaitQueue<R> {
         }
         Some(match self.last_error() {
             Some(error) => WaitReason::Store(error.clone()),
-            None if self.is_known_busy() => WaitReason::Others,
+            None if self.is_busy || self.held.is_some() => WaitReason::Others,
             None => WaitReason::Silence,
         })
     }
@@ -526,23 +517,23 @@ pub(in crate::lock) const PLACES: usize = 16;
 
 /// A waiter in the queue. `R` is the channel that wakes it.
 #[derive(Debug)]
-pub(super) struct Waiter<R> {
-    pub(super) id: WaiterId,
+struct Waiter<R> {
+    id: WaiterId,
     /// The lock, in the mode that it wants.
-    pub(super) lock: LockKeys,
-    pub(super) request: AcquireRequest,
+    lock: LockKeys,
+    request: AcquireRequest,
     /// It gets a place of its own in the store's queue.
-    pub(super) fair: bool,
+    fair: bool,
     /// But only while it is among this many first waiters.
-    pub(super) places: usize,
-    pub(super) poll_interval: Millis,
-    pub(super) position: QueuePosition,
+    places: usize,
+    poll_interval: Millis,
+    position: QueuePosition,
     /// How often it has asked for its place while grants were received.
     requests: u8,
     /// A release that hands the lock to it is under way.
-    pub(super) offered: bool,
+    offered: bool,
     full_lease: FullLease,
-    pub(super) reply: R,
+    reply: R,
 }
 
 /// Whether a release gives a waiter its full lease.
@@ -587,30 +578,18 @@ pub(super) struct NewWaiter<R> {
 }
 
 impl<R> Waiter<R> {
-    pub(super) fn new(id: WaiterId, arrival: NewWaiter<R>) -> Self {
+    fn new(id: WaiterId, arrival: NewWaiter<R>) -> Self {
         let NewWaiter { lock, request, fair, places, poll_interval, queued, full_lease, reply } = arrival;
-        let position = if queued { QueuePosition::Queued } else { QueuePosition::NotAsked };
-        Self {
-            id,
-            lock,
-            request,
-            fair,
-            places,
-            poll_interval,
-            position,
-            requests: queued.into(),
-            offered: false,
-            full_lease,
-            reply,
-        }
+        let (position, requests) = if queued { (QueuePosition::Queued, 1) } else { (QueuePosition::NotAsked, 0) };
+        Self { id, lock, request, fair, places, poll_interval, position, requests, offered: false, full_lease, reply }
     }
 
-    pub(super) fn is_queued(&self) -> bool {
+    fn is_queued(&self) -> bool {
         self.position == QueuePosition::Queued
     }
 
     /// Whether it should have a place of its own, with this many waiters before it.
-    pub(super) fn may_have_place(&self, before: usize) -> bool {
+    fn may_have_place(&self, before: usize) -> bool {
         self.fair && before < self.places
     }
 }
@@ -637,28 +616,5 @@ impl HandoffOffer {
     ) -> Release<'a> {
         let (next, yields) = (offer.map(|offer| &offer.request), offer.is_some_and(|offer| offer.yields));
         Release { token, withdraws, next, yields, in_full: offer.is_some_and(|offer| offer.in_full) }
-    }
-}
-
-/// Determines from when a grant of one lock counts. The notification of a grant does not say when it was made. So it counts from
-/// when the last request was sent that did not know of it yet: the store answers each request with the last fence that it gave,
-/// and a grant with a larger fence was made later. No clock of the store is trusted.
-#[derive(Debug, Default)]
-pub(super) struct GrantClock {
-    /// The latest answered request: when it was sent, and the last fence that the store had given.
-    last_seen: Option<(Instant, u64)>,
-}
-
-impl GrantClock {
-    /// Records that the store had given no larger fence than this when it answered a request of `sent`.
-    pub(super) fn record_last_fence(&mut self, fence: u64, sent: Instant) {
-        if self.last_seen.is_none_or(|(latest, _)| latest <= sent) {
-            self.last_seen = Some((sent, fence));
-        }
-    }
-
-    /// From when a grant with this fence counts; `None` if that is not known.
-    pub(super) fn granted_since(&self, fence: u64) -> Option<Instant> {
-        self.last_seen.and_then(|(sent, before)| (fence > before).then_some(sent))
     }
 }

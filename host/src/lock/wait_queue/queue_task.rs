@@ -41,10 +41,11 @@ pub(super) async fn run_queue(ending: Arc<QueueTaskEnd>, owner: Owner) {
     // One at a time where the order is made by this process.
     let max_requests = if lock.share().is_alone() { 1 } else { PLACES };
     let mut lingers_until = None;
-    let mut polled = PolledGrants::default();
+    // Tokens that got the lock by polling, and when. A poll can overtake a notification, so it is a fallback only if none follows.
+    let mut polled: Vec<(Token, Instant)> = Vec::new();
     loop {
         let now = Instant::now();
-        polled.count_unannounced(now);
+        polled.extract_if(.., |(_, since)| *since + LINGER <= now).for_each(|_| Fallback::LockPoll.count());
         if watch.is_none() && listening.is_none() && listen_from <= now {
             queues.with(&lock, |served| served.queue.begin_listening(now));
             listening = Some(listen(&queues, &lock));
@@ -75,12 +76,12 @@ pub(super) async fn run_queue(ending: Arc<QueueTaskEnd>, owner: Owner) {
         tokio::select! {
             biased;
             notification = next_notification(watch.as_mut()) => {
-                polled.on_notification(&notification);
-                if let Notification::Granted { token, .. } = &notification
-                    && Turn::of(token).is_none()
-                {
-                    let release = release_unclaimed_grant(queues.clone(), lock.clone(), token.clone(), owner.clone());
-                    tokio::spawn(owner.charged(release));
+                if let Notification::Granted { token, .. } = &notification {
+                    polled.retain(|(polled, _)| polled != token);
+                    if Turn::of(token).is_none() {
+                        let release = release_unclaimed_grant(queues.clone(), lock.clone(), token.clone(), owner.clone());
+                        tokio::spawn(owner.charged(release));
+                    }
                 }
                 let woken = queues.with(&lock, |served| served.queue.on_notification(notification, Instant::now()));
                 if matches!(woken, Some((_, Wakeup::Granted { .. }))) {
@@ -91,9 +92,9 @@ pub(super) async fn run_queue(ending: Arc<QueueTaskEnd>, owner: Owner) {
             Some((id, sent, answer)) = asking.next() => {
                 if matches!(answer, Ok(Attempt::Acquired { .. })) {
                     let token = queues.with(&lock, |served| served.queue.expects_notification(id));
-                    polled.0.extend(token.map(|token| (token, Instant::now())));
+                    polled.extend(token.map(|token| (token, Instant::now())));
                 }
-                record_answer(&queues, &lock, &owner, id, sent, answer);
+                record_answer(&ending, &owner, id, sent, answer);
             }
             Some(listened) = OptionFuture::from(listening.as_mut()) => {
                 listening = None;
@@ -104,22 +105,6 @@ pub(super) async fn run_queue(ending: Arc<QueueTaskEnd>, owner: Owner) {
             () = changed.notified() => {}
             Some(()) = OptionFuture::from(until.map(sleep_until)) => {}
         }
-    }
-}
-
-/// Tokens that got the lock by polling, and when. A poll can overtake a notification, so it is a fallback only if none follows.
-#[derive(Default)]
-struct PolledGrants(Vec<(Token, Instant)>);
-
-impl PolledGrants {
-    fn on_notification(&mut self, notification: &Notification) {
-        if let Notification::Granted { token, .. } = notification {
-            self.0.retain(|(polled, _)| polled != token);
-        }
-    }
-
-    fn count_unannounced(&mut self, now: Instant) {
-        self.0.extract_if(.., |(_, since)| *since + LINGER <= now).for_each(|_| Fallback::LockPoll.count());
     }
 }
 
@@ -136,28 +121,15 @@ async fn next_notification(watch: Option<&mut Watch>) -> Notification {
     let Some(watch) = watch else { return std::future::pending().await };
     loop {
         let notification = watch.next().await;
-        match &notification {
-            Notification::Called(token) => {
-                Turn::of(token).inspect(|turn| turn.call());
-                continue;
-            }
-            Notification::Granted { token, fence, in_full: true } => {
-                Turn::of(token).inspect(|turn| turn.grant_in_full(*fence));
-            }
-            _ => {}
+        Turn::record(&notification);
+        if !matches!(notification, Notification::Called(_)) {
+            return notification;
         }
-        return notification;
     }
 }
 
-fn record_answer(
-    queues: &WaitQueues,
-    lock: &LockKeys,
-    owner: &Owner,
-    id: WaiterId,
-    sent: Instant,
-    answer: Result<Attempt, Error>,
-) {
+fn record_answer(task: &QueueTaskEnd, owner: &Owner, id: WaiterId, sent: Instant, answer: Result<Attempt, Error>) {
+    let QueueTaskEnd { queues, lock, .. } = task;
     let now = Instant::now();
     ServedQueue::wake_waiter(queues.with(lock, |served| match answer {
         Ok(answer) => served.queue.on_answer(id, answer, sent, now),

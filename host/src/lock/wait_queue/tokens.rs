@@ -1,12 +1,13 @@
 //! The tokens that callers of this process wait with or hold, and what the store has told them about their turn.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use foldhash::HashMap;
 use tokio::sync::Notify;
 
-use crate::store::Token;
+use crate::store::{Notification, Token};
+use crate::util::lock;
 
 /// The tokens in use. They belong to the whole process, because every listener of a store receives the grants to all users of
 /// that store.
@@ -39,7 +40,7 @@ pub(in crate::lock) struct TokenInUse {
 impl TokenInUse {
     /// Marks a token, before it can be granted anything.
     pub(in crate::lock) fn begin(token: &Token) -> Self {
-        let mut tokens = tokens();
+        let mut tokens = lock(&TOKENS);
         let uses = tokens.entry(token.clone()).or_default();
         uses.count += 1;
         Self { token: token.clone(), turn: Arc::clone(&uses.turn) }
@@ -58,7 +59,7 @@ impl TokenInUse {
 
 impl Drop for TokenInUse {
     fn drop(&mut self) {
-        let mut tokens = tokens();
+        let mut tokens = lock(&TOKENS);
         if let Some(uses) = tokens.get_mut(&self.token) {
             uses.count -= 1;
             if uses.count == 0 {
@@ -71,18 +72,17 @@ impl Drop for TokenInUse {
 impl Turn {
     /// The turn of a token, if that is in use.
     pub(super) fn of(token: &Token) -> Option<Arc<Self>> {
-        tokens().get(token).map(|uses| Arc::clone(&uses.turn))
+        lock(&TOKENS).get(token).map(|uses| Arc::clone(&uses.turn))
     }
 
-    pub(super) fn call(&self) {
-        self.called.notify_one();
+    /// Tells the token what a notification says about its turn, if the token is in use.
+    pub(super) fn record(notification: &Notification) {
+        match notification {
+            Notification::Called(token) if let Some(turn) = Self::of(token) => turn.called.notify_one(),
+            Notification::Granted { token, fence, in_full: true } if let Some(turn) = Self::of(token) => {
+                turn.full_grant.store(*fence, Ordering::Release);
+            }
+            _ => {}
+        }
     }
-
-    pub(super) fn grant_in_full(&self, fence: u64) {
-        self.full_grant.store(fence, Ordering::Release);
-    }
-}
-
-fn tokens() -> MutexGuard<'static, HashMap<Token, Uses>> {
-    TOKENS.lock().unwrap_or_else(PoisonError::into_inner)
 }
