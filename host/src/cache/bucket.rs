@@ -94,7 +94,7 @@ impl Cache {
             let kept = self.inner.expiry.exact_lifetime(None)?.kept;
             let key = [self.stored_key((key, None)).await?];
             self.count_bytes(key.iter().map(|key| key.len() + NUMBER))?;
-            let _invalidation = self.invalidate_local(&key);
+            let _invalidation = self.invalidate_local(&key, String::as_str);
             let [key] = &key;
             let sum = self.inner.store.increment(&IncrementRequest { key, by, counter: Counter::Bare, kept }).await?;
             sum.ok_or_else(|| Invalid::NotANumber { key: key.clone() }.into())

@@ -7,6 +7,7 @@
 //! A read that waits has no reservation, because two reads that keep one while they wait for more could wait for each other.
 //! Instead it drops what it has read so far, and reads it again.
 
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -91,23 +92,6 @@ const ZLIB_EXPANSION: usize = 2 * 1032;
 const LARGE_READ: usize = 1 << 20;
 const CANCELLED_READ: Duration = Duration::from_millis(100);
 
-/// The memory of a large read that is under way. If the read is cancelled, the server still sends the entries, so the memory is not
-/// free at once. Otherwise each cancelled read of a guest that ends would start the next one, and the server would buffer them all.
-struct Unanswered<'a>(Option<&'a mut Reservation>);
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        if let Some(permit) = self.0.as_mut().and_then(|reserved| reserved.permit.take())
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            runtime.spawn(async move {
-                tokio::time::sleep(CANCELLED_READ).await;
-                drop(permit);
-            });
-        }
-    }
-}
-
 impl ReadMemory {
     pub(in crate::cache) fn new(bytes: u64) -> Arc<Self> {
         let units = u32::try_from(bytes / UNIT as u64).unwrap_or(u32::MAX).clamp(1, MAX_UNITS);
@@ -165,11 +149,21 @@ impl Reservation {
         true
     }
 
-    /// Performs a read of this many bytes. A large one that is cancelled keeps its memory for a while.
+    /// Performs a read of this many bytes. If a large one is cancelled, the server still sends the entries, so the memory is not free at
+    /// once. Otherwise each cancelled read of a guest that ends would start the next one, and the server would buffer them all.
     pub(in crate::cache) async fn while_reading<T>(&mut self, bytes: usize, read: impl Future<Output = T>) -> T {
-        let mut unanswered = Unanswered((bytes > LARGE_READ).then_some(self));
+        let unanswered = DropGuard::new((), |()| {
+            if let Some(permit) = self.permit.take_if(|_| bytes > LARGE_READ)
+                && let Ok(runtime) = tokio::runtime::Handle::try_current()
+            {
+                runtime.spawn(async move {
+                    tokio::time::sleep(CANCELLED_READ).await;
+                    drop(permit);
+                });
+            }
+        });
         let found = read.await;
-        unanswered.0 = None;
+        DropGuard::dismiss(unanswered);
         found
     }
 

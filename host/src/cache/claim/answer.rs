@@ -177,7 +177,7 @@ impl Cache {
             return true;
         }
         let is_value = |answer: &Answer<'_>| !matches!(answer.payload, Payload::Failure(..));
-        let _invalidation = answers.iter().any(is_value).then(|| self.invalidate_local(&requests));
+        let _invalidation = answers.iter().any(is_value).then(|| self.invalidate_local(&requests, |fill| &fill.entry.key));
         let mut outcomes = Vec::new();
         let fill = async {
             outcomes = self.inner.store.fill(&requests).await;

@@ -4,6 +4,7 @@
 //! itself. Computations that began with a claim in the store are recorded too, because the store may go away before they end.
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
@@ -16,7 +17,6 @@ use tokio::time::{Instant, sleep_until};
 use super::record::{ComputeOutcome, Id, Moment, News, Record, Wants};
 use crate::clock::after;
 use crate::envelope::Claim;
-use crate::store::{Entry, FillRequest, SwapRequest};
 use crate::util::lock;
 
 /// How long the waiters leave the next computation to the one that was chosen for it. Its future may not be polled any longer.
@@ -44,44 +44,6 @@ pub(in crate::cache) struct Place {
     /// The store's key of the entry.
     pub(in crate::cache) key: Arc<str>,
     pub(super) id: Id,
-}
-
-/// Invalidates the computations of entries when a write begins, and again when this is dropped, after the write. Their results
-/// are still given to callers that wait already, but to no later ones.
-pub(in crate::cache) struct InvalidateComputations<'a, T: Keyed> {
-    in_process: &'a InProcess,
-    written: &'a [T],
-    /// All entries with this prefix are written too.
-    prefix: Option<&'a str>,
-}
-
-/// Something that has a key in the store.
-pub(in crate::cache) trait Keyed {
-    fn key(&self) -> &str;
-}
-
-impl Keyed for String {
-    fn key(&self) -> &str {
-        self
-    }
-}
-
-impl Keyed for Entry {
-    fn key(&self) -> &str {
-        &self.key
-    }
-}
-
-impl Keyed for SwapRequest<'_> {
-    fn key(&self) -> &str {
-        self.key
-    }
-}
-
-impl Keyed for FillRequest {
-    fn key(&self) -> &str {
-        &self.entry.key
-    }
 }
 
 impl InProcess {
@@ -192,14 +154,33 @@ impl InProcess {
     }
 
     /// Invalidates the computations of entries that are about to be written, and those that begin before the returned guard is
-    /// dropped.
-    pub(in crate::cache) fn invalidate<'a, T: Keyed>(&'a self, written: &'a [T]) -> InvalidateComputations<'a, T> {
-        InvalidateComputations { in_process: self, written, prefix: None }.begun()
+    /// dropped. Their results are still given to callers that wait already, but to no later ones.
+    pub(in crate::cache) fn invalidate<T>(&self, written: &[T], key: fn(&T) -> &str) -> impl Drop {
+        self.around_write(move |records| {
+            for entry in written {
+                if let Some(record) = records.get_mut(key(entry)) {
+                    record.computation = None;
+                }
+            }
+        })
     }
 
     /// [`InProcess::invalidate`] for all entries with a prefix.
-    pub(in crate::cache) fn invalidate_all<'a>(&'a self, key_prefix: &'a str) -> InvalidateComputations<'a, String> {
-        InvalidateComputations { in_process: self, written: &[], prefix: Some(key_prefix) }.begun()
+    pub(in crate::cache) fn invalidate_all(&self, key_prefix: &str) -> impl Drop {
+        self.around_write(move |records| {
+            records.iter_mut().filter(|(key, _)| key.starts_with(key_prefix)).for_each(|(_, record)| record.computation = None);
+        })
+    }
+
+    /// Changes the records now, and again when the result is dropped. A record that is then empty goes with its computation's place.
+    fn around_write(&self, invalidate: impl Fn(&mut HashMap<Arc<str>, Record>)) -> impl Drop {
+        let run = move |()| {
+            if !self.is_empty() {
+                invalidate(&mut lock(&self.0.records));
+            }
+        };
+        run(());
+        DropGuard::new((), run)
     }
 
     pub(in crate::cache) fn is_empty(&self) -> bool {
@@ -274,31 +255,6 @@ impl Drop for Place {
     }
 }
 
-impl<T: Keyed> InvalidateComputations<'_, T> {
-    fn begun(self) -> Self {
-        self.run();
-        self
-    }
-
-    fn run(&self) {
-        if self.in_process.is_empty() {
-            return;
-        }
-        // A record that is empty now goes with the place of its computation.
-        let (mut records, forget) = (lock(&self.in_process.0.records), |record: &mut Record| record.computation = None);
-        self.written.iter().for_each(|written| _ = records.get_mut(written.key()).map(forget));
-        if let Some(prefix) = self.prefix {
-            records.iter_mut().filter(|(key, _)| key.starts_with(prefix)).for_each(|(_, record)| forget(record));
-        }
-    }
-}
-
-impl<T: Keyed> Drop for InvalidateComputations<'_, T> {
-    fn drop(&mut self) {
-        self.run();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -368,8 +324,11 @@ mod tests {
             let before = all.join("cache:a").await.unwrap();
             let mut waits = Box::pin(all.join("cache:a"));
             assert!((&mut waits).now_or_never().is_none());
-            let (these, whole) =
-                if everything { (None, Some(all.invalidate_all("cache:"))) } else { (Some(all.invalidate(&written)), None) };
+            let (these, whole) = if everything {
+                (None, Some(all.invalidate_all("cache:")))
+            } else {
+                (Some(all.invalidate(&written, String::as_str)), None)
+            };
             let meanwhile = all.join("cache:a").await.unwrap();
             drop((these, whole));
             let after = all.join("cache:a").await.unwrap();
@@ -381,11 +340,11 @@ mod tests {
         }
         let other = all.join("other:a").await.unwrap();
         drop(all.invalidate_all("cache:"));
-        drop(all.invalidate(&["other:b".to_owned()]));
+        drop(all.invalidate(&["other:b".to_owned()], String::as_str));
         assert!(all.join("other:a").now_or_never().is_none());
         drop(other);
         // A write that began while nothing was computed, for example before an outage.
-        let writing = all.invalidate(&written);
+        let writing = all.invalidate(&written, String::as_str);
         let other = all.join("cache:b").await.unwrap();
         drop(writing);
         assert!(all.join("cache:b").now_or_never().is_none(), "another entry was written");

@@ -7,6 +7,7 @@
 //!
 //! A deletion has one attempt at a time. The attempt is a task of its own, so that impatient callers cannot keep a scan from ending.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -64,16 +65,6 @@ pub(super) struct PendingDeletions {
     warnings: RateLimit,
 }
 
-/// Adds deletions to the backlog if their caller leaves before the answer.
-struct Unanswered<'a, D: Fn() -> Vec<Deletion>> {
-    pending: &'a Arc<PendingDeletions>,
-    owner: Owner,
-    deletions: Option<&'a D>,
-}
-
-/// Logs the deletions that a flush leaves, also if its caller stops waiting.
-struct WarnsOfRest<'a>(&'a PendingDeletions);
-
 impl PendingDeletions {
     pub(super) fn new(store: Arc<dyn Store>) -> Arc<Self> {
         Arc::new(Self {
@@ -98,10 +89,11 @@ impl PendingDeletions {
         deletions: impl Fn() -> Vec<Deletion>,
     ) -> Result<T, Error> {
         let began = (!self.is_empty()).then(|| lock(&self.backlog).serial);
-        let mut unanswered = Unanswered { pending: self, owner, deletions: Some(&deletions) };
-        let error = match request.await {
+        let unanswered = DropGuard::new((), |()| _ = self.add(&deletions(), owner));
+        let answer = request.await;
+        DropGuard::dismiss(unanswered);
+        let error = match answer {
             Ok(answer) => {
-                unanswered.deletions = None;
                 if let Some(began) = began {
                     self.cancel(&deletions(), began);
                 }
@@ -110,7 +102,6 @@ impl PendingDeletions {
             Err(error) => error,
         };
         let is_outage = can_pass(&error);
-        unanswered.deletions = None;
         match error {
             Error::Unavailable(Unavailable { store, why }) if is_outage && self.add(&deletions(), owner) => {
                 Fallback::RepeatedDeletion.count();
@@ -149,7 +140,16 @@ impl PendingDeletions {
     ///
     /// One try is not enough, because a store refuses requests until it has noticed the end of an outage.
     pub(super) async fn flush_beside(self: &Arc<Self>, work: impl Future<Output = ()>) {
-        let _warning = WarnsOfRest(self);
+        // The log has what is left, also if the caller stops waiting.
+        let _warning = DropGuard::new((), |()| {
+            let deletions = lock(&self.backlog).len();
+            if deletions > 0 {
+                tracing::warn!(
+                    deletions,
+                    "deletions have not reached the store: if this process exits now, delete the entries again"
+                );
+            }
+        });
         let end = after(Instant::now(), self.store.response_timeout().unwrap_or(PATIENCE).saturating_add(NOTICE));
         join(work, self.repeat_until(end)).await;
         self.repeat_until(end).await;
@@ -310,24 +310,4 @@ fn can_pass(error: &Error) -> bool {
 
 fn is_running(attempt: &Attempt) -> bool {
     attempt.has_changed().is_ok()
-}
-
-impl<D: Fn() -> Vec<Deletion>> Drop for Unanswered<'_, D> {
-    fn drop(&mut self) {
-        if let Some(deletions) = self.deletions {
-            self.pending.add(&deletions(), self.owner);
-        }
-    }
-}
-
-impl Drop for WarnsOfRest<'_> {
-    fn drop(&mut self) {
-        let deletions = lock(&self.0.backlog).len();
-        if deletions > 0 {
-            tracing::warn!(
-                deletions,
-                "deletions have not reached the store: if this process exits now, delete the entries again"
-            );
-        }
-    }
 }

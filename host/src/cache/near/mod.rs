@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
@@ -12,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::claim::in_process::{InvalidateComputations, Keyed};
 use super::deletions::{Deletion, PendingDeletions};
 use super::fallbacks::RateLimit;
 use super::freshness::fresh_for;
@@ -149,24 +149,34 @@ impl NearCaches {
     }
 
     /// Invalidates the copies of all caches under a prefix: now, and again when the result is dropped, which also frees them.
-    pub(super) fn invalidate_under<'a>(&'a self, prefix: &'a str) -> impl Drop + 'a {
-        struct Again<'a>(&'a NearCaches, &'a str);
-        impl Drop for Again<'_> {
-            fn drop(&mut self) {
-                for near in self.0.matching(|other| other.starts_with(self.1)) {
-                    near.state.all_changed();
-                    near.state.free_copies();
-                }
-            }
-        }
+    pub(super) fn invalidate_under(&self, prefix: &str) -> impl Drop {
         self.matching(|other| other.starts_with(prefix)).iter().for_each(|near| near.state.all_changed());
-        Again(self, prefix)
+        DropGuard::new((), move |()| {
+            for near in self.matching(|other| other.starts_with(prefix)) {
+                near.state.all_changed();
+                near.state.free_copies();
+            }
+        })
     }
 
-    /// Invalidates the copies of entries that are about to be written.
-    fn invalidate<'a, 'k>(&'a self, key_prefix: &'a str, keys: impl Iterator<Item = &'k str>) -> InvalidateCopies<'a> {
-        let keys = self.matching(|other| other == key_prefix).first().map(|_| keys.map(str::to_owned).collect());
-        InvalidateCopies::begin(self, key_prefix, keys)
+    /// The keys for [`Self::invalidate`]. `None` if there is no near cache now: one that is opened during the write has few copies.
+    fn keys_to_invalidate<'k>(&self, key_prefix: &str, keys: impl Iterator<Item = &'k str>) -> Option<Vec<String>> {
+        self.matching(|other| other == key_prefix).first().map(|_| keys.map(str::to_owned).collect())
+    }
+
+    /// Invalidates copies when a write begins, and again when the result is dropped, after the write. The first has readers in this
+    /// process not get the old value after the new one is stored; the second discards what was read in between. `None`: all entries.
+    fn invalidate(&self, key_prefix: &str, keys: Option<Vec<String>>) -> impl Drop {
+        let run = move |()| {
+            for near in self.matching(|other| other == key_prefix) {
+                match &keys {
+                    Some(keys) => keys.iter().for_each(|key| near.state.changed(key)),
+                    None => near.state.all_changed(),
+                }
+            }
+        };
+        run(());
+        DropGuard::new((), run)
     }
 }
 
@@ -237,19 +247,16 @@ impl Cache {
 
     /// Invalidates what this process has of entries that are about to be written, and again when the returned guards are dropped:
     /// copies, and values that are being computed while the store is unavailable. This covers all handles.
-    pub(super) fn invalidate_local<'a, T: Keyed>(
-        &'a self,
-        written: &'a [T],
-    ) -> (InvalidateCopies<'a>, InvalidateComputations<'a, T>) {
+    pub(super) fn invalidate_local<T>(&self, written: &[T], key: fn(&T) -> &str) -> (impl Drop, impl Drop) {
         let Inner { near, ongoing, pipeline, .. } = &*self.inner;
-        (near.near_caches.invalidate(&pipeline.key_prefix, written.iter().map(T::key)), ongoing.in_process.invalidate(written))
+        let keys = near.near_caches.keys_to_invalidate(&pipeline.key_prefix, written.iter().map(key));
+        (near.near_caches.invalidate(&pipeline.key_prefix, keys), ongoing.in_process.invalidate(written, key))
     }
 
     /// [`Cache::invalidate_local`] for all entries.
-    pub(super) fn invalidate_all_local(&self) -> (InvalidateCopies<'_>, InvalidateComputations<'_, String>) {
+    pub(super) fn invalidate_all_local(&self) -> (impl Drop, impl Drop) {
         let Inner { near, ongoing, pipeline, .. } = &*self.inner;
-        let copies = InvalidateCopies::begin(&near.near_caches, &pipeline.key_prefix, None);
-        (copies, ongoing.in_process.invalidate_all(&pipeline.key_prefix))
+        (near.near_caches.invalidate(&pipeline.key_prefix, None), ongoing.in_process.invalidate_all(&pipeline.key_prefix))
     }
 
     /// Drops the expired copies of entries that were just read from the store without a comparison, so that no outage brings them
@@ -279,39 +286,6 @@ impl CopyLifetime {
             Ttl::Persistent => Some(Self { token, lasts: fresh }),
             Ttl::Remaining(left) => Some(Self { token, lasts: fresh.min(left) }),
         }
-    }
-}
-
-/// Invalidates copies when a write begins, and again when this is dropped, after the write. The first has readers in this process
-/// not get the old value after the new one is stored; the second discards what was read in between.
-pub(super) struct InvalidateCopies<'a> {
-    near_caches: &'a NearCaches,
-    key_prefix: &'a str,
-    /// `None`: all entries. That is also used if there was no near cache at the beginning: one that was opened since has few
-    /// copies.
-    keys: Option<Vec<String>>,
-}
-
-impl<'a> InvalidateCopies<'a> {
-    fn begin(near_caches: &'a NearCaches, key_prefix: &'a str, keys: Option<Vec<String>>) -> Self {
-        let invalidation = Self { near_caches, key_prefix, keys };
-        invalidation.run();
-        invalidation
-    }
-
-    fn run(&self) {
-        for near in self.near_caches.matching(|other| other == self.key_prefix) {
-            match &self.keys {
-                Some(keys) => keys.iter().for_each(|key| near.state.changed(key)),
-                None => near.state.all_changed(),
-            }
-        }
-    }
-}
-
-impl Drop for InvalidateCopies<'_> {
-    fn drop(&mut self) {
-        self.run();
     }
 }
 

@@ -166,8 +166,9 @@ fn near_copy_made_during_a_write_is_dropped() {
     let (now, until) = (Instant::now(), Instant::now() + Duration::from_mins(1));
     for (number, format) in formats.into_iter().enumerate() {
         // First without any near cache, then with one.
-        let writing = near_caches.invalidate("cache:", ["cache:a"].into_iter());
-        assert_eq!(writing.keys.is_some(), number > 0);
+        let keys = near_caches.keys_to_invalidate("cache:", ["cache:a"].into_iter());
+        assert_eq!(keys.is_some(), number > 0);
+        let writing = near_caches.invalidate("cache:", keys);
         let near = near_caches.open("cache:", format, &UnreliableStore::default(), None).unwrap();
         near.state.trust();
         let token = near.state.begin_read("cache:a", now).unwrap();
@@ -180,7 +181,7 @@ fn near_copy_made_during_a_write_is_dropped() {
         // Writes to other caches do not invalidate the copy.
         let token = near.state.begin_read("cache:a", now).unwrap();
         near.state.insert("cache:a", &value(2), token, until);
-        drop(near_caches.invalidate("cache:a", ["cache:a"].into_iter()));
+        drop(near_caches.invalidate("cache:a", near_caches.keys_to_invalidate("cache:a", ["cache:a"].into_iter())));
         assert_eq!(near.get("cache:a"), Some(value(2)));
         near.state.all_changed();
     }

@@ -4,7 +4,7 @@
 //! from the list, writes once, and answers them. No caller depends on another one before that write.
 
 use std::collections::BTreeMap;
-use std::mem::ManuallyDrop;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -77,13 +77,6 @@ struct Increment {
     expire: Option<Duration>,
 }
 
-/// A place in a list, until it is dropped.
-struct QueueEntry<'a> {
-    increment: &'a Increment,
-    way: Way,
-    number: u64,
-}
-
 /// What a leader has read of its counter.
 #[derive(Clone, Copy, Default)]
 struct Base {
@@ -103,7 +96,8 @@ impl Cache {
         let add = async move {
             let (deadline, lifetime) = (self.update_deadline(), self.inner.expiry.exact_lifetime(expire)?);
             let key = self.stored_key(key.parts()).await?;
-            let (_invalidation, answer_claim) = (self.invalidate_local(std::slice::from_ref(&key)), self.claim_answer(&key));
+            let (_invalidation, answer_claim) =
+                (self.invalidate_local(std::slice::from_ref(&key), String::as_str), self.claim_answer(&key));
             let increment = Increment { cache: self.clone(), key: key.as_str().into(), by, expire };
             let is_plain = self.tags.is_empty() && by.unsigned_abs() < EXACT;
             let envelope = self.inner.pipeline.plain_envelope(self.inner.store.now()).filter(|_| is_plain);
@@ -175,14 +169,13 @@ impl Increment {
     /// Lists the increment until `preparation` is done, or a leader takes it.
     async fn prepare<T>(&self, way: Way, preparation: impl Future<Output = T>) -> Role<T> {
         let runtime = program_runtime();
-        let (place, mut answer) = QueueEntry::new(self, way, runtime);
+        let (place, mut answer) = self.enlist(way, runtime);
         let prepared = tokio::select! {
             biased;
             attempt = &mut answer => return Role::Follower(attempt.unwrap_or_else(|_| Err(self.unanswered()))),
             prepared = preparation => prepared,
         };
-        // Its drop would lock the lists a second time.
-        if ManuallyDrop::new(place).leave() {
+        if self.leave(way, DropGuard::dismiss(place)) {
             return Role::Leader(prepared);
         }
         drop(prepared);
@@ -194,6 +187,27 @@ impl Increment {
             Box::pin(within(follower_timeout(&self.cache), &mut answer)).await.and_then(Result::ok)
         };
         Role::Follower(answer.unwrap_or_else(|| Err(self.unanswered())))
+    }
+
+    /// Returns its number in the list, which it leaves when that is dropped, and the answer of its leader.
+    fn enlist(&self, way: Way, runtime: Option<Id>) -> (DropGuard<u64, impl FnOnce(u64)>, oneshot::Receiver<Attempt>) {
+        let since = (way == Way::Update).then(Instant::now);
+        let ((answer, receiver), mut lists) = (oneshot::channel(), self.lists());
+        let (number, waiter) = (lists.next_number, Waiter { cache: self.cache.clone(), by: self.by, runtime, since, answer });
+        lists.next_number = number.wrapping_add(1);
+        lists.by_entry.entry((Arc::clone(&self.key), way)).or_default().insert(number, waiter);
+        (DropGuard::new(number, move |number| _ = self.leave(way, number)), receiver)
+    }
+
+    /// Returns false if a leader has taken the increment.
+    fn leave(&self, way: Way, number: u64) -> bool {
+        let (entry, mut lists) = ((Arc::clone(&self.key), way), self.lists());
+        let Some(list) = lists.by_entry.get_mut(&entry) else { return false };
+        let was_listed = list.remove(&number).is_some();
+        if list.is_empty() {
+            lists.by_entry.remove(&entry);
+        }
+        was_listed
     }
 
     /// Has `write` add the total of this increment and those that wait to a counter. Answers these, and returns its own sum.
@@ -294,35 +308,6 @@ fn answer(followers: Vec<Waiter>, mut attempt: Attempt) -> Attempt {
         });
     }
     attempt
-}
-
-impl<'a> QueueEntry<'a> {
-    fn new(increment: &'a Increment, way: Way, runtime: Option<Id>) -> (Self, oneshot::Receiver<Attempt>) {
-        let since = (way == Way::Update).then(Instant::now);
-        let ((answer, receiver), mut lists) = (oneshot::channel(), increment.lists());
-        let (number, waiter) =
-            (lists.next_number, Waiter { cache: increment.cache.clone(), by: increment.by, runtime, since, answer });
-        lists.next_number = number.wrapping_add(1);
-        lists.by_entry.entry((Arc::clone(&increment.key), way)).or_default().insert(number, waiter);
-        (Self { increment, way, number }, receiver)
-    }
-
-    /// Returns false if a leader has taken the increment.
-    fn leave(&self) -> bool {
-        let (entry, mut lists) = ((Arc::clone(&self.increment.key), self.way), self.increment.lists());
-        let Some(list) = lists.by_entry.get_mut(&entry) else { return false };
-        let was_listed = list.remove(&self.number).is_some();
-        if list.is_empty() {
-            lists.by_entry.remove(&entry);
-        }
-        was_listed
-    }
-}
-
-impl Drop for QueueEntry<'_> {
-    fn drop(&mut self) {
-        self.leave();
-    }
 }
 
 #[cfg(test)]

@@ -395,7 +395,7 @@ impl Cache {
         let (request, metrics) =
             (SwapRequest { key, seen, is_exact: !self.has_envelope(), new, if_held: hold }, &self.inner.metrics);
         self.count_bytes(std::iter::once(request.written_bytes()))?;
-        let _invalidation = self.invalidate_local(std::slice::from_ref(&request));
+        let _invalidation = self.invalidate_local(std::slice::from_ref(&key), |key| key);
         let answer_claim = self.claim_answer(key);
         if !store.swap(std::slice::from_ref(&request)).await?.is_empty() {
             return Ok(false);

@@ -23,7 +23,7 @@ impl Cache {
             // There is no time to restart with, and the entry must not lose its own.
             let Some(kept) = kept else { return Ok(self.read_ttl(key).await.map_err(Error::not_written)? != Ttl::Absent) };
             let key = self.stored_key(key.parts()).await?;
-            let _invalidation = self.invalidate_local(std::slice::from_ref(&key));
+            let _invalidation = self.invalidate_local(std::slice::from_ref(&key), String::as_str);
             let (mut request, mut are_valid) = (TouchRequest { due, kept, tags: self.has_envelope().then(Vec::new) }, true);
             let mut checked = Vec::new();
             loop {

@@ -29,7 +29,7 @@ impl Cache {
         let delete = async {
             let key = [self.stored_key(key.parts()).await?];
             self.inner.pending_claims.note_deleted(&key);
-            let _invalidation = self.invalidate_local(&key);
+            let _invalidation = self.invalidate_local(&key, String::as_str);
             store.ensure_deleted(&key).await
         };
         Ok(self.count_deleted(Operation::Delete, delete).await? > 0)
@@ -48,7 +48,7 @@ impl Cache {
                 return Ok(0);
             }
             self.inner.pending_claims.note_deleted(&keys);
-            let _invalidation = self.invalidate_local(&keys);
+            let _invalidation = self.invalidate_local(&keys, String::as_str);
             self.inner.store.ensure_deleted(&keys).await
         };
         self.count_deleted(Operation::DeleteMany, delete).await

@@ -201,12 +201,12 @@ impl Cache {
         let Inner { store, metrics, .. } = &*self.inner;
         if fills.iter().all(|fill| fill.due.is_none() && fill.kept == kept) {
             let entries: Vec<_> = fills.into_iter().map(|fill| fill.entry).collect();
-            let _invalidation = self.invalidate_local(&entries);
+            let _invalidation = self.invalidate_local(&entries, |entry| &entry.key);
             store.set(&entries, kept).await?;
             metrics.written(entries.len(), entries.iter().map(|entry| entry.bytes.len()).sum());
             return Ok(());
         }
-        let _invalidation = self.invalidate_local(&fills);
+        let _invalidation = self.invalidate_local(&fills, |fill| &fill.entry.key);
         let outcomes = store.fill(&fills).await;
         let sizes =
             fills.iter().zip(&outcomes).filter(|(_, stored)| **stored == Ok(true)).map(|(fill, _)| fill.entry.bytes.len());
