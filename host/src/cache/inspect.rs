@@ -177,7 +177,7 @@ impl Cache {
             stored => stored,
         };
         let Some(stored) = valid else {
-            self.inner.metrics.miss();
+            self.inner.metrics.misses.count(1);
             return Ok(None);
         };
         self.inner.metrics.served(&stored);

@@ -41,17 +41,12 @@
 //! for locks ([`crate::lock::metrics`]), by keys that are created once.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use tokio::time::Instant;
-
 use crate::envelope::EntryHeader;
 use crate::error::{Corrupt, Error, Limit, StageKind, UnavailableReason};
-use crate::stage::one_build;
-use crate::telemetry::recorders::{Metric, RaisedGauge, to_recorders};
+use crate::telemetry::recorders::{Metric, to_recorders};
 
 const READS: &str = "bellwether_cache_reads_total";
 const WRITES: &str = "bellwether_cache_writes_total";
@@ -134,36 +129,28 @@ impl Operation {
     }
 }
 
-/// The end of a wait for a value that another caller computes.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum WaitOutcome {
-    /// The value was stored.
-    Filled,
-    /// The caller is to compute the value.
-    Vacant,
-    /// The wait was over.
-    Busy,
-}
-
 /// The metrics of all caches that share one label.
 #[derive(Debug)]
 pub(super) struct Metrics {
     hits: Metric,
-    misses: Metric,
+    pub(super) misses: Metric,
     stale: Metric,
-    claims: Metric,
-    outage_copies: Metric,
-    outage_computes: Metric,
+    pub(super) claims: Metric,
+    pub(super) outage_copies: Metric,
+    pub(super) outage_computes: Metric,
     writes: Metric,
     deletes: Metric,
-    invalidations: Metric,
+    pub(super) invalidations: Metric,
     read_bytes: Metric,
     written_bytes: Metric,
-    fills: [Metric; 2],
-    conflicts: Metric,
-    takes: [Metric; 2],
-    waits: [Metric; 3],
-    long_waits: Metric,
+    /// Void and stored ones. A stored one is also counted by [`Metrics::written`].
+    pub(super) fills: [Metric; 2],
+    pub(super) conflicts: Metric,
+    /// Refused and allowed ones.
+    pub(super) takes: [Metric; 2],
+    /// Those that have ended as filled, vacant and busy.
+    pub(super) waits: [Metric; 3],
+    pub(super) long_waits: Metric,
     errors: [Metric; 6],
     seconds: [Metric; OPERATIONS.len()],
 }
@@ -171,7 +158,7 @@ pub(super) struct Metrics {
 /// The metrics of caches, by name.
 #[derive(Debug, Clone)]
 pub(super) struct ByName {
-    named: Arc<BTreeMap<String, Arc<Metrics>>>,
+    pub(super) named: Arc<BTreeMap<String, Arc<Metrics>>>,
     other: Arc<Metrics>,
 }
 
@@ -180,11 +167,6 @@ impl ByName {
     pub(super) fn new(names: &[String]) -> Self {
         let by_name = names.iter().map(|name| (name.clone(), Arc::new(Metrics::new(name)))).collect();
         Self { named: Arc::new(by_name), other: Arc::new(Metrics::new("other")) }
-    }
-
-    #[cfg(feature = "http-cache")]
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.named.contains_key(name)
     }
 
     pub(super) fn of(&self, name: &str) -> Arc<Metrics> {
@@ -219,24 +201,28 @@ impl Metrics {
         }
     }
 
-    /// Runs a call with one build of each stage, and records its duration and its error. Not an async function, because that would
-    /// reserve room for the call twice: as an argument, and where it is awaited.
-    pub(super) fn timed<'a, T>(
-        &'a self,
-        operation: Operation,
-        call: impl Future<Output = Result<T, Error>> + 'a,
-    ) -> impl Future<Output = Result<T, Error>> + 'a {
-        let began = Instant::now();
-        one_build(call).inspect(move |outcome| self.record(operation, began.elapsed(), outcome.as_ref().err()))
-    }
-
     /// Records a call that has ended.
     pub(super) fn record(&self, operation: Operation, took: Duration, error: Option<&Error>) {
         if let Some(metric) = self.seconds.get(operation as usize) {
             metric.record(took);
         }
-        if let Some(metric) = error.and_then(|error| self.errors.get(error_index(error))) {
-            metric.count(1);
+        if let Some(error) = error {
+            self.errors_like(error).count(1);
+        }
+    }
+
+    fn errors_like(&self, error: &Error) -> &Metric {
+        let [identity, serializer, compressor, store, corrupt, caller] = &self.errors;
+        match error {
+            Error::Stage(why) => match why.kind {
+                StageKind::Identity => identity,
+                StageKind::Serializer => serializer,
+                StageKind::Compressor => compressor,
+            },
+            Error::Unavailable(unavailable) if matches!(unavailable.why, UnavailableReason::Contended { .. }) => caller,
+            Error::Unavailable(_) | Error::Limit(Limit::StoreFull { .. }) => store,
+            Error::Corrupt(_) => corrupt,
+            Error::Invalid(_) | Error::Denied(_) | Error::Limit(_) | Error::NotHeld(_) => caller,
         }
     }
 
@@ -252,30 +238,10 @@ impl Metrics {
         if is_stale { self.stale(stored.len()) } else { self.hit(stored.len()) }
     }
 
-    /// Counts a read that found no entry.
-    pub(super) fn miss(&self) {
-        self.misses.count(1);
-    }
-
     /// Counts a read of a stale value of this size, while another caller computes a fresh one.
     pub(super) fn stale(&self, bytes: usize) {
         self.stale.count(1);
         self.read_bytes.count(bytes as u64);
-    }
-
-    /// Counts a read that has its caller compute the value.
-    pub(super) fn claim(&self) {
-        self.claims.count(1);
-    }
-
-    /// Counts a read that was served from an old copy while the store was unavailable.
-    pub(super) fn outage_copy(&self) {
-        self.outage_copies.count(1);
-    }
-
-    /// Counts a read that has the value computed in this process while the store is unavailable.
-    pub(super) fn computed_without_store(&self) {
-        self.outage_computes.count(1);
     }
 
     /// Counts stored entries and their total size.
@@ -284,64 +250,10 @@ impl Metrics {
         self.written_bytes.count(bytes as u64);
     }
 
-    /// Counts a value that was computed for a claimed entry: it was stored, or came too late. A stored one is also counted by
-    /// [`Metrics::written`].
-    pub(super) fn filled(&self, stored: bool) {
-        if let Some(metric) = self.fills.get(usize::from(stored)) {
-            metric.count(1);
-        }
-    }
-
-    /// Counts an attempt of an update that found its entry changed.
-    pub(super) fn conflict(&self) {
-        self.conflicts.count(1);
-    }
-
-    /// Counts a decision of a rate limiter.
-    pub(super) fn taken(&self, allowed: bool) {
-        if let Some(metric) = self.takes.get(usize::from(allowed)) {
-            metric.count(1);
-        }
-    }
-
-    /// Records a wait for a value that another caller computes.
-    pub(super) fn waited(&self, time: Duration, outcome: WaitOutcome) {
-        if let Some(metric) = self.waits.get(outcome as usize) {
-            metric.record(time);
-        }
-    }
-
-    /// Counts a long wait, until the result is dropped.
-    pub(super) fn long_wait(&self) -> RaisedGauge {
-        self.long_waits.raise()
-    }
-
-    /// Counts an invalidated tag, if it may have had entries.
-    pub(super) fn invalidated(&self, had_entries: bool) {
-        if had_entries {
-            self.invalidations.count(1);
-        }
-    }
-
     /// Counts deleted entries.
     pub(super) fn deleted(&self, entries: u64) {
         if entries > 0 {
             self.deletes.count(entries);
         }
-    }
-}
-
-/// The index in [`Metrics::errors`].
-fn error_index(why: &Error) -> usize {
-    match why {
-        Error::Stage(why) => match why.kind {
-            StageKind::Identity => 0,
-            StageKind::Serializer => 1,
-            StageKind::Compressor => 2,
-        },
-        Error::Unavailable(unavailable) if matches!(unavailable.why, UnavailableReason::Contended { .. }) => 5,
-        Error::Unavailable(_) | Error::Limit(Limit::StoreFull { .. }) => 3,
-        Error::Corrupt(_) => 4,
-        Error::Invalid(_) | Error::Denied(_) | Error::Limit(_) | Error::NotHeld(_) => 5,
     }
 }

@@ -49,8 +49,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use self::budget::metered_store::MeteredStore;
 use self::budget::read_memory::{ReadMemory, TenantReadMemory};
@@ -76,7 +78,7 @@ use crate::account::Account;
 use crate::error::{Error, Limit, StageKind, limited};
 use crate::names::{Prefix, entry_prefix};
 use crate::spans::{self, step_span};
-use crate::stage::Stages;
+use crate::stage::{Stages, one_build};
 use crate::store::Store;
 
 #[cfg(any(test, feature = "component"))]
@@ -313,7 +315,7 @@ impl Caches {
     /// Whether metrics name this cache.
     #[cfg(feature = "http-cache")]
     pub(crate) fn is_in_metrics(&self, name: &str) -> bool {
-        self.metrics.has(name)
+        self.metrics.named.contains_key(name)
     }
 
     /// The compressor that the platform means for an HTTP cache or a bucket, which have none by default: one that is chosen for this
@@ -456,13 +458,16 @@ impl Cache {
         self.inner.store.account()?.label()
     }
 
-    /// [`Metrics::timed`] in a span.
+    /// Runs a call in a span and with one build of each stage, and records its duration and its error. Not an async function, because
+    /// that would reserve room for the call twice: as an argument, and where it is awaited.
     fn timed<'a, T>(
         &'a self,
         operation: Operation,
         call: impl Future<Output = Result<T, Error>> + 'a,
     ) -> impl Future<Output = Result<T, Error>> + 'a {
-        spans::in_span(self.span(operation), self.inner.metrics.timed(operation, call))
+        let (span, began, metrics) = (self.span(operation), Instant::now(), &*self.inner.metrics);
+        let call = one_build(call).inspect(move |outcome| metrics.record(operation, began.elapsed(), outcome.as_ref().err()));
+        spans::in_span(span, call)
     }
 
     fn span(&self, operation: Operation) -> tracing::Span {

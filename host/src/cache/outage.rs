@@ -48,7 +48,7 @@ impl Cache {
         }
         let value = near.get_old(key, self.inner.outage.max_copy_age()?)?;
         self.warn_without_store(error);
-        self.inner.metrics.outage_copy();
+        self.inner.metrics.outage_copies.count(1);
         Some(value)
     }
 }

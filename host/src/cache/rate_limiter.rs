@@ -80,7 +80,7 @@ impl RateLimiter {
             let (request, key) = (rate.request(cost)?, self.stored_key(key)?);
             let decide = async { Ok(rate.decision(request, cache.inner.store.take(&key, &request).await?)) };
             let decision = cache.maybe_writing(key.len() + STATE_BYTES, decide, |decision| decision.allowed && cost > 0).await?;
-            cache.inner.metrics.taken(decision.allowed);
+            cache.inner.metrics.takes[usize::from(decision.allowed)].count(1);
             Ok(decision)
         };
         cache.timed(Operation::Take, take).await

@@ -112,7 +112,9 @@ impl Cache {
             self.inner.store.ensure(self.end_generation(&key), || vec![Deletion::Tag(key.as_str().into())]).await
         };
         let invalidated = self.timed(Operation::InvalidateTag, invalidate).await?;
-        self.inner.metrics.invalidated(invalidated);
+        if invalidated {
+            self.inner.metrics.invalidations.count(1);
+        }
         Ok(invalidated)
     }
 

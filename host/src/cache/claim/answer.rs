@@ -237,7 +237,7 @@ impl Cache {
             AnsweredClaim::OfGet(pending) => self.inner.pending_claims.remove(answer.key, pending.claim),
             AnsweredClaim::None => return,
         }
-        self.inner.metrics.filled(is_stored);
+        self.inner.metrics.fills[usize::from(is_stored)].count(1);
     }
 }
 

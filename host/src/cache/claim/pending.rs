@@ -28,7 +28,7 @@ pub(in crate::cache) struct ClaimGuard {
 impl Cache {
     /// Holds the claim of a get, which has read the entry `seen`.
     pub(in crate::cache) fn guard_claim(&self, mut lease: ClaimLease, seen: &[u8]) -> ClaimGuard {
-        self.inner.metrics.claim();
+        self.inner.metrics.claims.count(1);
         let (known, kept) = lease.stale.take().map_or_else(|| (tags(seen), None), |stale| (tags(&stale.bytes), stale.kept));
         let memory = self.inner.expiry.rules.memory();
         // The store measured `kept` after the request was sent, so the entry does not expire before this.

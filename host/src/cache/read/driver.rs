@@ -315,14 +315,14 @@ impl Cache {
             _ if matches!(request.purpose, Purpose::JoinedGet | Purpose::Lookup(Wait::Forever)) => return Ok(Outcome::Busy),
             _ => Outcome::Busy,
         };
-        self.inner.metrics.miss();
+        self.inner.metrics.misses.count(1);
         Ok(outcome)
     }
 
     /// A vacancy that the store does not know about.
     fn unclaimed(&self, place: Place, is_retry: bool) -> Vacancy {
         Fallback::ComputeWithoutStore.count();
-        self.inner.metrics.computed_without_store();
+        self.inner.metrics.outage_computes.count(1);
         Vacancy::without_claim(self.clone(), place, is_retry)
     }
 }
@@ -780,7 +780,7 @@ impl<'a, 'n> Call<'a, 'n> {
                 // Impossible: each claim of a lookup comes with its lease.
                 (_, Ok(_)) => self.report(position, Event::Failed(cache.no_value("its claim is lost".to_owned())), Held::Nothing),
             }
-            cache.inner.metrics.claim();
+            cache.inner.metrics.claims.count(1);
         }
         self.delays.extend(join_all(releases).await.into_iter().max());
     }

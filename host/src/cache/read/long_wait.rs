@@ -36,7 +36,7 @@ impl Waiter for EntryWaiter<'_> {
     }
 
     fn count(&self) -> RaisedGauge {
-        self.cache.inner.metrics.long_wait()
+        self.cache.inner.metrics.long_waits.raise()
     }
 
     fn warn(&self, waited: Duration) {

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 
-use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -2,7 +2,6 @@
 
 use std::sync::Mutex;
 
-use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;

@@ -1,7 +1,7 @@
 //! The waiters of a computation that leaves no value in the store. The steady workloads are in `progress`.
 
 use futures_util::future::join_all;
-use futures_util::{FutureExt as _, poll};
+use futures_util::poll;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;

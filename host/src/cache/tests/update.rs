@@ -1,6 +1,5 @@
 //! What updates and rate limiters do beyond the store: turns, deadlines, locks, faults and settings.
 
-use futures_util::FutureExt as _;
 use futures_util::future::{join_all, poll_immediate};
 use tokio::time::{Instant, advance};
 

@@ -338,7 +338,7 @@ impl Revision {
 
     /// Follows a conflict.
     pub(super) async fn read_again(&mut self) -> Result<Option<Bytes>, Error> {
-        self.cache.inner.metrics.conflict();
+        self.cache.inner.metrics.conflicts.count(1);
         (self.conflicts, self.is_prepaid) = (self.conflicts.saturating_add(1), false);
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {

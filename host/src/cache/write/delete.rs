@@ -1,6 +1,5 @@
 //! Deletes entries.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

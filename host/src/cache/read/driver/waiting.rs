@@ -13,7 +13,6 @@ use crate::cache::budget::read_memory::Reservation;
 use crate::cache::claim::ask::ClaimReply;
 use crate::cache::claim::in_process::Place;
 use crate::cache::claim::record::{ComputeOutcome, News};
-use crate::cache::metrics::WaitOutcome;
 use crate::cache::read::long_wait::EntryWaiter;
 use crate::cache::read::rules::{Action, Event};
 use crate::clock::{MAX_TIME, Wait, after};
@@ -64,7 +63,7 @@ impl Call<'_, '_> {
                 };
             }
             if matches!(outcome, Some(ComputeOutcome::Value(_))) {
-                cache.inner.metrics.computed_without_store();
+                cache.inner.metrics.outage_computes.count(1);
             }
             self.report(position, outcome.map_or(Event::Changed, Event::Shared), Held::Nothing);
         }
@@ -80,7 +79,13 @@ impl Call<'_, '_> {
         }
         match self.wait_for(chosen, began, deadline).await {
             Waited::Ended(Ok((outcome, is_retry))) => {
-                cache.inner.metrics.waited(began.elapsed(), wait_outcome(&outcome));
+                let [filled, vacant, busy] = &cache.inner.metrics.waits;
+                let waits = match outcome {
+                    ClaimReply::Hit(_) | ClaimReply::Shared(_) | ClaimReply::TooLarge => filled,
+                    ClaimReply::Claimed(_) => vacant,
+                    ClaimReply::Busy(_) => busy,
+                };
+                waits.record(began.elapsed());
                 self.rules.is_retry = is_retry;
                 let (event, held) = match outcome {
                     // The read of the entry waits until there is memory for it.
@@ -90,7 +95,7 @@ impl Call<'_, '_> {
                         (Event::Changed, Held::Nothing)
                     }
                     ClaimReply::Shared(ComputeOutcome::Value(value)) => {
-                        cache.inner.metrics.miss();
+                        cache.inner.metrics.misses.count(1);
                         wait_for_siblings(&listeners, deadline).await;
                         // Each guest gets a copy of its own.
                         self.reserved.reserve(value.len()).await;
@@ -154,7 +159,7 @@ impl Call<'_, '_> {
 
     fn stand_in(&mut self, position: usize, place: Place) {
         self.at(position).inspect(|(name, ..)| self.cache.count_overdue(name));
-        self.cache.inner.metrics.miss();
+        self.cache.inner.metrics.misses.count(1);
         self.is_overdue = true;
         let mut vacancy = Vacancy::without_claim(self.cache.clone(), place, true);
         vacancy.is_stand_in = true;
@@ -222,12 +227,4 @@ async fn wait_for_siblings(listeners: &[(usize, Place)], deadline: Option<Instan
 /// only, in whichever order they end. Calls with the same keys choose the same entry, so one of them gets all claims.
 fn awaited_position(keys: &[String]) -> usize {
     keys.iter().enumerate().min_by_key(|(_, key)| crc32fast::hash(key.as_bytes())).map_or(0, |(position, _)| position)
-}
-
-fn wait_outcome(outcome: &ClaimReply) -> WaitOutcome {
-    match outcome {
-        ClaimReply::Hit(_) | ClaimReply::Shared(_) | ClaimReply::TooLarge => WaitOutcome::Filled,
-        ClaimReply::Claimed(_) => WaitOutcome::Vacant,
-        ClaimReply::Busy(_) => WaitOutcome::Busy,
-    }
 }
