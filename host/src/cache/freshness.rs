@@ -17,8 +17,8 @@ pub(super) struct FreshnessRules {
     herd: Option<HerdRules>,
     /// The most by which an entry expires early, in percent.
     jitter: u8,
-    /// How long a failed computation is not repeated.
-    cache_failures: Option<Millis>,
+    /// How long a failed computation is not repeated, and its text is stored.
+    pub(super) cache_failures: Option<Millis>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,11 +116,6 @@ impl FreshnessRules {
     /// How long after a failure the computation is not repeated; `None`: the next caller tries at once.
     pub(super) fn retry_after(&self) -> Option<Millis> {
         self.cache_failures.or_else(|| self.serves_stale_on_error().then(|| self.lease()))
-    }
-
-    /// How long the text of a failure is stored.
-    pub(super) fn cache_failures(&self) -> Option<Millis> {
-        self.cache_failures
     }
 
     pub(super) fn without_herd(self) -> Self {

@@ -139,8 +139,8 @@ pub use key::{Content, Key};
 pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
 pub use rate_limiter::RateLimiter;
 pub use read::lookup::Found;
+pub(crate) use settings::UPDATE_TIMEOUT;
 pub use settings::{CacheSettings, Pinned};
-pub(crate) use settings::{Defaults, UPDATE_TIMEOUT};
 
 pub use crate::envelope::KeyId;
 #[doc(inline)]
@@ -167,7 +167,8 @@ pub struct Caches {
     /// For the reads of all guests of the tenant together.
     tenant_memory: Option<Arc<TenantReadMemory>>,
     named_keys: NamedKeys,
-    pub(crate) defaults: Arc<Defaults>,
+    /// The platform's settings for all caches.
+    defaults: Arc<CacheSettings>,
     /// By the names of caches.
     settings: Arc<BTreeMap<String, CacheSettings>>,
     metrics: metrics::ByName,
@@ -277,7 +278,7 @@ impl Caches {
         };
         // A name can mean another stage now, so copies that were decoded by the former one must not be served, and the names that it gave
         // to keys no longer count.
-        let near = NearCaches::new(self.defaults.near_limits).following(&self.store.deletions);
+        let near = NearCaches::new(self.near.limits).following(&self.store.deletions);
         Self { stages, near, named_keys: NamedKeys::default(), ..self.clone() }
     }
 
@@ -336,11 +337,7 @@ impl Caches {
         let layout = policy.named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
         let mut settings = policy.resolve(own)?;
-        let serializer = policy.rewritten_to(StageKind::Serializer, &settings);
-        settings.reads_serializers.extend(serializer.filter(|stage| self.stages.serializer(stage).is_ok()));
-        let compressor = policy.rewritten_to(StageKind::Compressor, &settings);
-        settings.reads_compressors.extend(compressor.filter(|stage| self.stages.compressor(stage).is_ok()));
-        policy.add_reads(&self.further_reads, own, &mut settings);
+        policy.add_reads(&self.stages, &self.further_reads, own, &mut settings);
         let (identity, serializer) = (self.stages.identity(&settings.identity)?, self.stages.serializer(&settings.serializer)?);
         let compressor = self.stages.compressor(&settings.compressor)?;
         let pipeline = Pipeline {

@@ -9,7 +9,7 @@ use super::rate_limiter::RateSetting;
 use super::{CacheLimits, CacheSettings, Caches, EnvelopeChoice, Herd, Pinned, Rate, UPDATE_TIMEOUT};
 use crate::clock::Millis;
 use crate::error::{Denied, Error, Invalid, StageKind};
-use crate::stage::{StageChoice, StageId};
+use crate::stage::{StageChoice, StageId, Stages};
 use crate::util::backoff::random;
 
 /// The expiry of a computed value if nobody has chosen one. It ends the effect of a lost invalidation, and frees the store's memory.
@@ -59,7 +59,7 @@ pub(super) struct Expiry {
 
 impl Caches {
     pub(super) fn policy_of(&self, name: &str) -> Policy<'_> {
-        Policy { named: self.settings.get(name), all: &self.defaults.settings }
+        Policy { named: self.settings.get(name), all: &self.defaults }
     }
 }
 
@@ -143,45 +143,38 @@ impl<'a> Policy<'a> {
         }
     }
 
-    /// The platform's stage of a kind, if a rewrite moves the entries of this caller there and the caller's list lacks it. That is so
-    /// for a caller that has chosen one of the further stages which the platform reads. A pinned list stays as it is.
-    pub(super) fn rewritten_to(self, kind: StageKind, settings: &ResolvedSettings<'_>) -> Option<StageChoice> {
-        let (chosen, reads, of_platform, list) = match kind {
-            StageKind::Identity => return None,
-            StageKind::Serializer => {
-                let of_platform = self.enveloped(|it| it.reads_serializers.as_deref());
-                (&settings.serializer, &settings.reads_serializers, of_platform, Pinned::ReadsSerializers)
-            }
-            StageKind::Compressor => {
-                let of_platform = self.enveloped(|it| it.reads_compressors.as_deref());
-                (&settings.compressor, &settings.reads_compressors, of_platform, Pinned::ReadsCompressors)
-            }
-        };
-        if settings.bare || self.pins(list) || !of_platform?.contains(chosen) {
-            return None;
-        }
-        Some(self.stage(kind).named(kind)).filter(|platform| platform != chosen && !reads.contains(platform))
-    }
-
-    /// Lets a cache read with these stages too, unless its caller has chosen that kind of stage, or the platform has pinned it.
+    /// Adds to the further stages that a cache reads. A pinned list stays as it is.
+    ///
+    /// - The platform's stage, if the caller has chosen one of the further stages which the platform reads: a rewrite moves its entries.
+    /// - Those `of_tenant`, unless the caller has chosen that kind of stage, or the platform has pinned it.
     pub(super) fn add_reads(
         self,
-        further: &[(StageKind, StageChoice)],
+        stages: &Stages,
+        of_tenant: &[(StageKind, StageChoice)],
         own: &CacheSettings,
         settings: &mut ResolvedSettings<'_>,
     ) {
-        for (kind, stage) in further {
-            let (chosen, reads, list) = match kind {
-                StageKind::Identity => continue,
-                StageKind::Serializer => (&settings.serializer, &mut settings.reads_serializers, Pinned::ReadsSerializers),
-                StageKind::Compressor => (&settings.compressor, &mut settings.reads_compressors, Pinned::ReadsCompressors),
-            };
-            let is_chosen = own.chosen_stage(*kind).is_some_and(|choice| *choice != StageChoice::Default);
-            let is_fixed = settings.bare || is_chosen || self.pins(list) || self.pins(Pinned::stage(*kind));
-            if !is_fixed && chosen != stage && !reads.contains(stage) {
-                reads.push(stage.clone());
+        let add = |kind, list, chosen: &StageChoice, reads: &mut Vec<StageChoice>, of_platform: Option<&[StageChoice]>| {
+            if settings.bare || self.pins(list) {
+                return;
             }
-        }
+            let rewritten_to = of_platform.filter(|it| it.contains(chosen)).map(|_| self.stage(kind).named(kind));
+            let is_registered = |stage: &&StageChoice| match kind {
+                StageKind::Serializer => stages.serializer(stage).is_ok(),
+                _ => stages.compressor(stage).is_ok(),
+            };
+            let is_fixed = own.chosen_stage(kind).is_some() || self.pins(Pinned::stage(kind));
+            let of_tenant = of_tenant.iter().filter(|(its, _)| *its == kind && !is_fixed).map(|(_, stage)| stage);
+            for stage in rewritten_to.iter().filter(is_registered).chain(of_tenant) {
+                if stage != chosen && !reads.contains(stage) {
+                    reads.push(stage.clone());
+                }
+            }
+        };
+        let listed = self.enveloped(|it| it.reads_serializers.as_deref());
+        add(StageKind::Serializer, Pinned::ReadsSerializers, &settings.serializer, &mut settings.reads_serializers, listed);
+        let listed = self.enveloped(|it| it.reads_compressors.as_deref());
+        add(StageKind::Compressor, Pinned::ReadsCompressors, &settings.compressor, &mut settings.reads_compressors, listed);
     }
 
     pub(super) fn platform_keyring(self) -> Option<&'a Keyring> {

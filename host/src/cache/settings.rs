@@ -100,13 +100,6 @@ pub enum Pinned {
     Rate,
 }
 
-/// What a platform has decided for all caches.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Defaults {
-    pub(crate) settings: CacheSettings,
-    pub(crate) near_limits: NearLimits,
-}
-
 impl CacheSettings {
     /// How long entries live that are set without an expiry of their own, from 1 ms to 100 years. `None`: until they are deleted.
     ///
@@ -424,7 +417,7 @@ impl Caches {
             let why = "have a layout, which belongs to one cache: give it to that cache by its name".to_owned();
             return Err(Invalid::Config { what: "the settings of all caches".to_owned(), why }.into());
         }
-        Ok(self.change_defaults(|all| Defaults { settings: settings.or(all.settings), ..all }))
+        Ok(Self { defaults: Arc::new(settings.or(CacheSettings::clone(&self.defaults))), ..self.clone() })
     }
 
     /// The same caches, of which the one with this name has these settings wherever it is opened. Settings that are left out stay as
@@ -446,8 +439,7 @@ impl Caches {
     /// The same caches with other limits for their [copies in this process](CacheSettings::near). They begin without copies.
     #[must_use]
     pub fn with_near_limits(&self, limits: NearLimits) -> Self {
-        let near = NearCaches::new(limits).following(&self.store.deletions);
-        Self { near, ..self.change_defaults(|all| Defaults { near_limits: limits, ..all }) }
+        Self { near: NearCaches::new(limits).following(&self.store.deletions), ..self.clone() }
     }
 
     /// The same caches, of which [metrics] name these. All others are `other` there.
@@ -455,10 +447,6 @@ impl Caches {
     pub fn with_names_in_metrics(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let in_metrics: Vec<_> = names.into_iter().map(Into::into).collect();
         Self { metrics: metrics::ByName::new(&in_metrics), ..self.clone() }
-    }
-
-    fn change_defaults(&self, change: impl FnOnce(Defaults) -> Defaults) -> Self {
-        Self { defaults: Arc::new(change(Defaults::clone(&self.defaults))), ..self.clone() }
     }
 
     /// Finds caches whose own settings cannot be used. What is wrong with the settings of all caches is not reported here.

@@ -33,8 +33,8 @@ impl Caches {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let mut caches = Self { stages, stage_set: NEXT.fetch_add(1, Relaxed), ..self.clone() };
         // A tenant's stage can have the name of a built-in one, but must not take its place where that is pinned.
-        let (all, named) = (&mut Arc::make_mut(&mut caches.defaults).settings, Arc::make_mut(&mut caches.settings));
-        let is_pinned_for_all = |setting| self.defaults.settings.is_pinned(setting).unwrap_or(false);
+        let (all, named) = (Arc::make_mut(&mut caches.defaults), Arc::make_mut(&mut caches.settings));
+        let is_pinned_for_all = |setting| self.defaults.is_pinned(setting).unwrap_or(false);
         for settings in named.values_mut().chain([&mut *all]) {
             let is_pinned = |setting| settings.is_pinned(setting).unwrap_or_else(|| is_pinned_for_all(setting));
             let (pins_reads, pins_compressor) = (is_pinned(Pinned::ReadsCompressors), is_pinned(Pinned::Compressor));
@@ -62,7 +62,7 @@ impl Caches {
         own: &[(StageKind, String)],
         defaults: &[(StageKind, String)],
     ) -> Self {
-        let of_platform = |kind| (kind, self.defaults.settings.chosen_stage(kind).unwrap_or(&StageChoice::Default).named(kind));
+        let of_platform = |kind| (kind, self.defaults.chosen_stage(kind).unwrap_or(&StageChoice::Default).named(kind));
         let own = own.iter().map(|(kind, name)| (*kind, StageChoice::Named(name.clone())));
         let further_reads = own.chain(defaults.iter().map(|(kind, _)| of_platform(*kind))).collect();
         Self { further_reads, ..self.with_own_stages(stages, defaults) }

@@ -305,7 +305,7 @@ impl Vacancy {
     /// Records a failure if the settings have a pause for it. Returns false if the claim was void, and the stale entry.
     async fn record_as_tuned(&self, why: &str) -> Result<(bool, Option<&Bytes>), Error> {
         let rules = &self.cache.inner.expiry.rules;
-        if rules.cache_failures().is_some() {
+        if rules.cache_failures.is_some() {
             self.share_failure(why);
         } else {
             self.fail_waiters(why).await;
@@ -323,7 +323,7 @@ impl Vacancy {
                 return Err(error);
             }
         };
-        if stale.is_none() && rules.cache_failures().is_none() {
+        if stale.is_none() && rules.cache_failures.is_none() {
             return Ok((true, None));
         }
         match (self.record_failure(lease, why, retry_after, stale.is_some()).await, stale) {

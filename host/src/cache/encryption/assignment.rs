@@ -13,7 +13,7 @@ impl Caches {
     pub fn with_keyring(&self, keyring: &Keyring) -> Self {
         let mut caches = self.clone();
         let named = Arc::make_mut(&mut caches.settings).values_mut().filter(|named| matches!(named.encryption, Some(Some(_))));
-        for CacheSettings { encryption, .. } in named.chain([&mut Arc::make_mut(&mut caches.defaults).settings]) {
+        for CacheSettings { encryption, .. } in named.chain([Arc::make_mut(&mut caches.defaults)]) {
             *encryption = Some(Some(keyring.clone()));
         }
         caches
@@ -38,13 +38,13 @@ impl Caches {
     /// The keyring of all caches, and those of single ones with their names.
     pub(crate) fn keyrings(&self) -> impl Iterator<Item = (Option<&str>, &Keyring)> {
         let named = self.settings.iter().map(|(name, settings)| (Some(name.as_str()), settings));
-        let all = std::iter::once((None, &self.defaults.settings)).chain(named);
+        let all = std::iter::once((None, &*self.defaults)).chain(named);
         all.filter_map(|(name, settings)| Some((name, settings.encryption.as_ref()?.as_ref()?)))
     }
 
     /// Warns if a tenant cannot read what it wrote before it, or one of its caches, got keys of its own.
     pub(crate) fn warn_of_replaced_keys(&self, tenant: &str, own: Option<&Keyring>, is_granted: impl Fn(&str) -> bool) {
-        let of_all = self.defaults.settings.encryption.as_ref().and_then(Option::as_ref);
+        let of_all = self.defaults.encryption.as_ref().and_then(Option::as_ref);
         for (cache, keyring) in self.keyrings().filter(|(cache, _)| cache.is_none_or(&is_granted)) {
             let (owner, new, replaced) = match (own, cache.zip(of_all)) {
                 (Some(own), _) => (format!("the tenant {tenant:?}"), own, keyring),

@@ -40,7 +40,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(super) struct NearCaches {
     /// A clone of these alone would count several references.
     copies: Arc<Copies>,
-    max_age: Duration,
+    pub(super) limits: NearLimits,
     opened: Arc<OpenedNearCaches>,
 }
 
@@ -84,7 +84,7 @@ pub(super) struct LazyNearCache {
 
 impl NearCaches {
     pub(super) fn new(limits: NearLimits) -> Self {
-        Self { copies: Arc::new(copies(limits.bytes)), max_age: limits.age, opened: Arc::default() }
+        Self { copies: Arc::new(copies(limits.bytes)), limits, opened: Arc::default() }
     }
 
     /// Has these pending deletions drop copies, whichever handle they come from.
@@ -129,7 +129,7 @@ impl NearCaches {
             key_prefix: key_prefix.to_owned(),
             format,
             state,
-            max_age: self.max_age,
+            max_age: self.limits.age,
             tracking: Mutex::new(Some(tracking)),
             has_place: AtomicBool::new(true),
             opened_at: Instant::now(),
