@@ -152,7 +152,7 @@ pub use crate::stage::StageChoice;
 pub use crate::store::Ttl;
 
 /// The caches of one store. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Caches {
     store: MeteredStore,
     prefix: Prefix,
@@ -213,7 +213,7 @@ struct Inner {
 }
 
 /// The work that all handles of one store have under way. It is behind one pointer, because each new instance of a guest clones it.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Ongoing {
     claims: Arc<ClaimOwner>,
     in_process: InProcess,
@@ -537,6 +537,19 @@ impl Cache {
     fn add_size(&self, total: &mut usize, value: &Bytes) -> Result<(), Limit> {
         *total = total.saturating_add(value.len());
         check_size(limited::BATCH_BYTES, *total, self.inner.pipeline.limits.batch_bytes)
+    }
+}
+
+impl fmt::Debug for Caches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Caches")
+            .field("store", &self.store.free)
+            .field("prefix", &self.prefix)
+            .field("stages", &self.stages)
+            .field("tenant", &self.tenant)
+            .field("defaults", &self.defaults)
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
     }
 }
 

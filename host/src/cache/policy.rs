@@ -24,7 +24,6 @@ pub(super) struct Policy<'a> {
 }
 
 /// Settings that were checked against a policy, each with a value.
-#[derive(Debug)]
 pub(super) struct ResolvedSettings<'a> {
     pub(super) expiry: Expiry,
     pub(super) rate: RateSetting,

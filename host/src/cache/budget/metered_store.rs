@@ -33,7 +33,7 @@ pub(in crate::cache) const NUMBER: usize = 20;
 type Replies<'a, T> = BoxFuture<'a, Vec<Result<T, Error>>>;
 
 /// A store, and who pays for its use. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(in crate::cache) struct MeteredStore {
     /// For what is never refused or delayed: renewals and releases of claims, and subscriptions.
     pub(in crate::cache) free: Arc<dyn Store>,
@@ -45,7 +45,6 @@ pub(in crate::cache) struct MeteredStore {
     takes_turns: bool,
 }
 
-#[derive(Debug)]
 struct Meter {
     account: Arc<Account>,
     /// Lets all waiting requests go ahead. In turns, each would wait for the time-outs of all before it.

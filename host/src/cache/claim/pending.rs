@@ -54,7 +54,6 @@ impl Cache {
 
 /// The claims that a handle has not answered yet, by the store's keys. Only the latest are remembered; for a forgotten one, the
 /// set is a normal set.
-#[derive(Debug)]
 pub(in crate::cache) struct PendingClaims {
     max: usize,
     claims: Mutex<ClaimsByKey>,

@@ -23,16 +23,14 @@ tokio::task_local! {
 }
 
 /// The entries that are being computed, and the computations around that.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(in crate::cache) struct Computation(Arc<ComputedEntries>);
 
-#[derive(Debug)]
 enum ComputedKeys {
     One(Arc<str>),
     Many(HashSet<Arc<str>>),
 }
 
-#[derive(Debug)]
 struct ComputedEntries {
     /// Entries of two stores can have the same key.
     store: usize,

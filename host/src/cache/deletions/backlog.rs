@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 
+use super::Attempt;
 use super::deletion::{Deletion, Used};
 
 /// The most bytes for the deletions of one tenant, and for those of all tenants.
@@ -36,27 +37,25 @@ pub(in crate::cache) struct Owner {
 /// Counts the failures. It tells a deletion from a later one of the same keys.
 pub(super) type Serial = u64;
 
-/// `A` stands for a repetition that has begun.
-#[derive(Debug)]
-pub(super) struct Backlog<A> {
-    by_key: BTreeMap<Arc<str>, Pending<A>>,
-    scans: BTreeMap<Arc<str>, Pending<A>>,
+#[derive(Default)]
+pub(super) struct Backlog {
+    by_key: BTreeMap<Arc<str>, Pending>,
+    scans: BTreeMap<Arc<str>, Pending>,
     bytes: HashMap<Option<u64>, usize>,
     all_bytes: usize,
     pub(super) serial: Serial,
 }
 
-#[derive(Debug)]
-pub(super) struct Pending<A> {
+pub(super) struct Pending {
     pub(super) deletion: Deletion,
     owner: Option<u64>,
     /// That of its last failure.
     pub(super) serial: Serial,
     /// With the deletion that it began with, which may have swept other slots than a later failure.
-    pub(super) attempt: Option<(A, Deletion)>,
+    pub(super) attempt: Option<(Attempt, Deletion)>,
 }
 
-impl<A> Backlog<A> {
+impl Backlog {
     pub(super) fn len(&self) -> usize {
         self.by_key.len() + self.scans.len()
     }
@@ -87,7 +86,7 @@ impl<A> Backlog<A> {
         true
     }
 
-    pub(super) fn get_mut(&mut self, deletion: &Deletion) -> Option<&mut Pending<A>> {
+    pub(super) fn get_mut(&mut self, deletion: &Deletion) -> Option<&mut Pending> {
         self.list_of(deletion).get_mut(deletion.name())
     }
 
@@ -119,14 +118,8 @@ impl<A> Backlog<A> {
         of_keys.into_iter().chain(scans).take(most).map(|pending| pending.deletion.clone()).collect()
     }
 
-    fn list_of(&mut self, deletion: &Deletion) -> &mut BTreeMap<Arc<str>, Pending<A>> {
+    fn list_of(&mut self, deletion: &Deletion) -> &mut BTreeMap<Arc<str>, Pending> {
         if matches!(deletion, Deletion::Matching(_)) { &mut self.scans } else { &mut self.by_key }
-    }
-}
-
-impl<A> Default for Backlog<A> {
-    fn default() -> Self {
-        Self { by_key: BTreeMap::new(), scans: BTreeMap::new(), bytes: HashMap::default(), all_bytes: 0, serial: 0 }
     }
 }
 
@@ -148,7 +141,7 @@ mod tests {
 
     #[test]
     fn backlog_of_deletions_is_bounded_and_leaves_room_for_each_tenant() {
-        let mut backlog = Backlog::<()>::default();
+        let mut backlog = Backlog::default();
         let key = |owner: u64, number: usize| Deletion::Key(format!("{owner}:{number:0>12862}").into());
         let taken =
             [0, 1, 2, 3, 4].map(|owner| (0..2_000).filter(|number| backlog.add(&key(owner, *number), tenant(owner))).count());
@@ -164,7 +157,7 @@ mod tests {
 
     #[test]
     fn deletion_that_fails_again_outlasts_the_earlier_attempt() {
-        let (mut backlog, deletion) = (Backlog::<()>::default(), Deletion::Key("a".into()));
+        let (mut backlog, deletion) = (Backlog::default(), Deletion::Key("a".into()));
         backlog.add(&deletion, tenant(0));
         let began = backlog.serial;
         backlog.add(&deletion, tenant(0));

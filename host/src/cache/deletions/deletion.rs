@@ -1,6 +1,5 @@
 //! A deletion or an invalidation, in a form that can be sent again without the handle that asked for it.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::error::Error;
@@ -9,7 +8,7 @@ use crate::store::Store;
 use crate::store::swept::Swept;
 
 /// What is to be deleted. Keys are those of the store. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(in crate::cache) enum Deletion {
     Key(Arc<str>),
     /// The key of a tag.
@@ -29,7 +28,6 @@ pub(in crate::cache) struct Matching {
 }
 
 /// The keys that a request uses.
-#[derive(Debug)]
 pub(in crate::cache) enum Used<'a> {
     Keys(Vec<&'a str>),
     /// Any key with this prefix.
@@ -79,11 +77,5 @@ impl Matching {
 impl<'a> Used<'a> {
     pub(in crate::cache) fn keys(keys: impl IntoIterator<Item = &'a str>) -> Self {
         Self::Keys(keys.into_iter().collect())
-    }
-}
-
-impl fmt::Debug for Matching {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Matching").field("name", &self.name).finish_non_exhaustive()
     }
 }

@@ -52,12 +52,11 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(50);
 type Attempt = watch::Receiver<Option<Result<(), Error>>>;
 
 /// The pending deletions of all handles of one store. They end with the last handle.
-#[derive(Debug)]
 pub(super) struct PendingDeletions {
     store: Arc<dyn Store>,
     /// Whether the backlog is empty. It is all that a request reads while the store is healthy.
     is_empty: AtomicBool,
-    backlog: Mutex<Backlog<Attempt>>,
+    backlog: Mutex<Backlog>,
     /// Alive while the task is.
     task: Mutex<Weak<()>>,
     /// A read of a copy sends no request, so a pending deletion has to drop the copies.
@@ -194,7 +193,7 @@ impl PendingDeletions {
         });
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Backlog<Attempt>) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut Backlog) -> T) -> T {
         let mut backlog = lock(&self.backlog);
         let result = change(&mut backlog);
         self.is_empty.store(backlog.len() == 0, Ordering::Release);

@@ -4,7 +4,6 @@
 //! the connection for notifications breaks. It is never served for longer than [`NearLimits::age`], whatever the store sends.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -71,7 +70,6 @@ pub(super) struct NearCache {
 }
 
 /// The near cache of a handle. It is opened by the first read, so that a handle which only writes has the store track nothing.
-#[derive(Debug)]
 pub(super) struct LazyNearCache {
     near_caches: NearCaches,
     enabled: bool,
@@ -341,24 +339,6 @@ impl Holding for NearCache {
         self.has_place.store(false, Ordering::SeqCst);
         *lock(&self.tracking) = None;
         self.state.free_copies();
-    }
-}
-
-impl fmt::Debug for NearCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NearCache").field("max_age", &self.max_age).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for OpenedNearCaches {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OpenedNearCaches").field("count", &self.count).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for NearCaches {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NearCaches").field("max_age", &self.max_age).finish_non_exhaustive()
     }
 }
 

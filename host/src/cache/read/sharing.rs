@@ -4,7 +4,6 @@
 //! *leader*: it lets the tasks that are ready run first. Those that want the same entry become its *followers*. They can join only
 //! until the request is sent, so each gets what the store had after its call began.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::hash::BuildHasher as _;
 use std::pin::pin;
@@ -249,11 +248,5 @@ impl Drop for Leader<'_> {
 impl Default for SharedReads {
     fn default() -> Self {
         Self { shards: std::array::from_fn(|_| Shard::default()), hasher: RandomState::default() }
-    }
-}
-
-impl fmt::Debug for SharedReads {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharedReads").finish_non_exhaustive()
     }
 }
