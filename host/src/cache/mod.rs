@@ -505,14 +505,6 @@ impl Cache {
         }
     }
 
-    async fn stored_keys<'k>(&self, keys: impl Iterator<Item = KeyParts<'k>>) -> Result<Vec<String>, Error> {
-        let mut stored = Vec::with_capacity(keys.size_hint().0);
-        for key in keys {
-            stored.push(self.stored_key(key).await?);
-        }
-        Ok(stored)
-    }
-
     /// Checks a caller's content, which can be any bytes.
     fn parse_content(&self, content: Option<&[u8]>) -> Result<Option<Content>, Error> {
         let Some(content) = content else { return Ok(None) };

@@ -75,47 +75,34 @@ impl Caches {
 
     /// Deletes the entries, tags and rate limiters of all caches and buckets under the prefix, and returns how many entries there were.
     pub(crate) async fn clear_all(&self) -> Result<u64, Error> {
-        let swept: [Swept; 3] = Default::default();
-        let scans = || {
-            let scan = |what: &str, prefix: String, swept: &Swept, chosen: Box<dyn Fn(&str) -> bool + Send + Sync>| {
-                let name = format!("{:?}", (&prefix, what)).into();
-                Deletion::Matching(Arc::new(Matching { name, prefix, hint: Glob::any(), chosen, swept: swept.clone() }))
-            };
-            let ([of_entries, of_foreign, of_others], foreign) = (&swept, self.foreign_keys());
-            let prefix = format!("{}{CACHES}", self.prefix.as_str());
-            let mut scans = vec![
-                scan("entries", prefix.clone(), of_entries, Box::new(|rest| !is_other(rest))),
-                scan("others", prefix, of_others, Box::new(is_other)),
-            ];
-            if !foreign.is_empty() {
-                let prefix = self.prefix.as_str().to_owned();
-                scans.push(scan("foreign", prefix, of_foreign, Box::new(move |rest| foreign.contains(rest))));
-            }
-            scans
+        let scan = |what: &str, prefix: &str, chosen: Box<dyn Fn(&str) -> bool + Send + Sync>| {
+            let name = format!("{:?}", (prefix, what)).into();
+            Arc::new(Matching { name, prefix: prefix.to_owned(), hint: Glob::any(), chosen, swept: Swept::default() })
         };
-        self.store.ensure(self.delete_all(&swept), scans).await
-    }
-
-    async fn delete_all(&self, [of_entries, of_foreign, of_others]: &[Swept; 3]) -> Result<u64, Error> {
-        self.wait_for_fills().await;
-        let (prefix, any) = (format!("{}{CACHES}", self.prefix.as_str()), Glob::any());
-        let _invalidation = (self.near.invalidate_under(&prefix), self.ongoing.in_process.invalidate_all(&prefix));
+        let (prefix, has_others) = (format!("{}{CACHES}", self.prefix.as_str()), Arc::new(AtomicBool::new(false)));
+        let found = Arc::clone(&has_others);
         // The store would count the keys of tags and rate limiters as entries, so they get a scan of their own.
-        let has_others = AtomicBool::new(false);
-        let entries = |rest: &str| {
-            has_others.fetch_or(is_other(rest), Relaxed);
+        let is_no_other = move |rest: &str| {
+            found.fetch_or(is_other(rest), Relaxed);
             !is_other(rest)
         };
-        let mut deleted = of_entries.record(self.store.delete_matching(&prefix, &any, &entries)).await?;
-        let foreign = self.foreign_keys();
-        if !foreign.is_empty() {
-            let chosen = |rest: &str| foreign.contains(rest);
-            deleted += of_foreign.record(self.store.delete_matching(self.prefix.as_str(), &any, &chosen)).await?;
-        }
-        if has_others.load(Relaxed) {
-            of_others.record(self.store.delete_matching(&prefix, &any, &is_other)).await?;
-        }
-        Ok(deleted)
+        let (entries, others) = (scan("entries", &prefix, Box::new(is_no_other)), scan("others", &prefix, Box::new(is_other)));
+        let foreign = Some(self.foreign_keys()).filter(|keys| !keys.is_empty());
+        let foreign = foreign.map(|keys| scan("foreign", self.prefix.as_str(), Box::new(move |rest| keys.contains(rest))));
+        let delete = async {
+            self.wait_for_fills().await;
+            let _invalidation = (self.near.invalidate_under(&prefix), self.ongoing.in_process.invalidate_all(&prefix));
+            let mut deleted = self.store.sweep(&entries).await?;
+            if let Some(foreign) = &foreign {
+                deleted += self.store.sweep(foreign).await?;
+            }
+            if has_others.load(Relaxed) {
+                self.store.sweep(&others).await?;
+            }
+            Ok(deleted)
+        };
+        let scans = || [&entries, &others].into_iter().chain(&foreign).cloned().map(Deletion::Matching).collect();
+        self.store.ensure(delete, scans).await
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
-use crate::cache::deletions::{Deletion, Owner, PendingDeletions, Used};
+use crate::cache::deletions::{Deletion, Matching, Owner, PendingDeletions, Used};
 use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
@@ -175,6 +175,11 @@ impl MeteredStore {
         self.ensure(self.delete(keys), || keys.iter().map(|key| Deletion::Key(key.as_str().into())).collect()).await
     }
 
+    /// The first attempt of a scan that deletes.
+    pub(in crate::cache) async fn sweep(&self, Matching { prefix, hint, chosen, swept, .. }: &Matching) -> Result<u64, Error> {
+        swept.record(self.delete_matching(prefix, hint, &**chosen)).await
+    }
+
     /// A scan whose caller handles each batch at once.
     pub(in crate::cache) async fn browse(
         &self,
@@ -185,38 +190,47 @@ impl MeteredStore {
     }
 
     pub(in crate::cache) fn claim<'a>(&'a self, keys: &'a [&'a str], request: &'a ClaimRequest) -> Replies<'a, ClaimOutcome> {
-        self.after_deletions(keys.iter().copied(), move || {
-            let Some(meter) = &self.meter else { return self.free.claim(keys, request) };
-            let admission = meter.admit(self.takes_turns, self.is_prepaid, 0);
-            meter.batch(
-                admission,
-                keys.len(),
-                move || self.free.claim(keys, request),
-                move |outcome| unseen_size(outcome, request),
-            )
-        })
+        let (cost, send) = (move || (self.is_prepaid, 0), move || self.free.claim(keys, request));
+        self.batch(keys.iter().copied(), cost, send, move |outcome| unseen_size(outcome, request))
     }
 
     pub(in crate::cache) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> Replies<'a, bool> {
-        self.after_deletions(requests.iter().map(|request| request.entry.key.as_str()), move || {
-            let Some(meter) = &self.meter else { return self.free.fill(requests) };
+        let cost = move || {
             let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());
-            let written = requests.iter().map(|request| entry_size(&request.entry)).sum();
-            let admission = meter.admit(self.takes_turns, is_prepaid, written);
-            meter.batch(admission, requests.len(), move || self.free.fill(requests), nothing)
-        })
+            (is_prepaid, requests.iter().map(|request| entry_size(&request.entry)).sum())
+        };
+        self.batch(requests.iter().map(|request| request.entry.key.as_str()), cost, move || self.free.fill(requests), nothing)
     }
 
-    /// Sends a request that has a reply for each key, once their pending deletions are done.
-    fn after_deletions<'a, T: Clone + Send + 'a>(
+    /// Sends a request that has a reply for each key, once their pending deletions are done and it is admitted. `cost` returns whether
+    /// it is prepaid, and the bytes that it writes.
+    fn batch<'a, T: Clone + Send + 'a>(
         &'a self,
         keys: impl ExactSizeIterator<Item = &'a str>,
+        cost: impl FnOnce() -> (bool, usize) + Send + 'a,
         send: impl FnOnce() -> Replies<'a, T> + Send + 'a,
+        read: impl Fn(&T) -> usize + Send + 'a,
     ) -> Replies<'a, T> {
+        let count = keys.len();
+        let send = move || -> Replies<'a, T> {
+            let Some(meter) = &self.meter else { return send() };
+            let (is_prepaid, written) = cost();
+            Box::pin(async move {
+                let _turn = match meter.admit(self.takes_turns, is_prepaid, written).await {
+                    Ok(turn) => turn,
+                    Err(refusal) => return vec![Err(refusal); count],
+                };
+                let replies = send().await;
+                for reply in &replies {
+                    meter.record(reply, &read);
+                }
+                replies
+            })
+        };
         if self.deletions.is_empty() {
             return send();
         }
-        let (count, used) = (keys.len(), Used::keys(keys));
+        let used = Used::keys(keys);
         Box::pin(async move {
             match self.deletions.finish(used).await {
                 Ok(()) => send().await,
@@ -252,27 +266,6 @@ impl Meter {
             self.account.charge_write(written as u64)?;
         }
         Ok(turn)
-    }
-
-    /// Sends a request that has a reply for each of its `count` parts, once it is admitted.
-    fn batch<'a, T: Clone + Send + 'a>(
-        &'a self,
-        admission: impl Future<Output = Result<Option<Permit>, Error>> + Send + 'a,
-        count: usize,
-        send: impl FnOnce() -> Replies<'a, T> + Send + 'a,
-        read: impl Fn(&T) -> usize + Send + 'a,
-    ) -> Replies<'a, T> {
-        Box::pin(async move {
-            let _turn = match admission.await {
-                Ok(turn) => turn,
-                Err(refusal) => return vec![Err(refusal); count],
-            };
-            let replies = send().await;
-            for reply in &replies {
-                self.record(reply, &read);
-            }
-            replies
-        })
     }
 
     fn record<T>(&self, reply: &Result<T, Error>, read: impl FnOnce(&T) -> usize) {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::deletions::{Deletion, Matching};
 use crate::cache::metrics::Operation;
+use crate::cache::pipeline::Pipeline;
 use crate::cache::{Cache, Key};
 use crate::error::{Error, StageKind};
 use crate::glob::Glob;
@@ -25,12 +26,7 @@ impl Cache {
     }
 
     pub(in crate::cache) async fn delete_in(&self, store: &MeteredStore, key: Key<'_>) -> Result<bool, Error> {
-        let delete = async {
-            let key = [self.stored_key(key.parts()).await?];
-            self.inner.pending_claims.note_deleted(&key);
-            let _invalidation = self.invalidate_local(&key, String::as_str);
-            store.ensure_deleted(&key).await
-        };
+        let delete = async { self.delete_stored(store, &[self.stored_key(key.parts()).await?]).await };
         Ok(self.count_deleted(Operation::Delete, delete).await? > 0)
     }
 
@@ -41,16 +37,19 @@ impl Cache {
     pub async fn delete_many(&self, keys: &[String], content: Option<&[u8]>) -> Result<u64, Error> {
         let delete = async {
             self.check_count(keys.len())?;
-            let content = self.parse_content(content)?;
-            let keys = self.stored_keys(keys.iter().map(|key| (key.as_str(), content.as_ref()))).await?;
-            if keys.is_empty() {
-                return Ok(0);
+            let (content, mut stored) = (self.parse_content(content)?, Vec::with_capacity(keys.len()));
+            for key in keys {
+                stored.push(self.stored_key((key, content.as_ref())).await?);
             }
-            self.inner.pending_claims.note_deleted(&keys);
-            let _invalidation = self.invalidate_local(&keys, String::as_str);
-            self.inner.store.ensure_deleted(&keys).await
+            if stored.is_empty() { Ok(0) } else { self.delete_stored(&self.inner.store, &stored).await }
         };
         self.count_deleted(Operation::DeleteMany, delete).await
+    }
+
+    async fn delete_stored(&self, store: &MeteredStore, keys: &[String]) -> Result<u64, Error> {
+        self.inner.pending_claims.note_deleted(keys);
+        let _invalidation = self.invalidate_local(keys, String::as_str);
+        store.ensure_deleted(keys).await
     }
 
     /// Deletes all entries of this cache with a key that matches the [pattern](Glob) and any content, and returns how many there
@@ -61,13 +60,9 @@ impl Cache {
     pub async fn delete_pattern(&self, pattern: &str) -> Result<u64, Error> {
         let delete = async {
             let pattern = Glob::new(pattern)?;
-            let (hint, matches) = self.inner.pipeline.key_filter(pattern.clone());
-            let swept = Swept::default();
-            let scan = || {
-                let (pipeline, chosen) = (self.inner.pipeline.clone(), pattern.clone());
-                vec![self.scan_of(&format!("pattern {pattern}"), &hint, &swept, move |rest| pipeline.key_matches(&chosen, rest))]
-            };
-            self.inner.store.ensure(self.delete_matching(&hint, &matches, &swept), scan).await
+            let (what, (hint, _)) = (format!("pattern {pattern}"), self.inner.pipeline.key_filter(pattern.clone()));
+            let scan = self.scan_of(&what, hint, move |pipeline, rest| pipeline.key_matches(&pattern, rest));
+            self.inner.store.ensure(self.delete_matching(&scan), || vec![Deletion::Matching(Arc::clone(&scan))]).await
         };
         self.count_deleted(Operation::DeletePattern, delete).await
     }
@@ -84,55 +79,37 @@ impl Cache {
     /// [`Cache::clear`], which also returns whether it has reset a rate limiter.
     #[doc(hidden)]
     pub async fn clear_with_limiters(&self) -> Result<(u64, bool), Error> {
-        let (pipeline, has_rate_keys) = (&self.inner.pipeline, AtomicBool::new(false));
-        let (any, swept, swept_of_rates) = (Glob::any(), Swept::default(), Swept::default());
+        let has_rate_keys = Arc::new(AtomicBool::new(false));
+        let found = Arc::clone(&has_rate_keys);
+        // The store would count the keys of rate limiters as entries, so they get a scan of their own.
+        let rates = self.scan_of("rates", Glob::any(), |pipeline, rest| pipeline.owns(rest) && is_rate_key(rest));
+        let entries = self.scan_of("entries", Glob::any(), move |pipeline, rest| {
+            found.fetch_or(pipeline.owns(rest) && is_rate_key(rest), Relaxed);
+            pipeline.owns(rest) && !is_rate_key(rest)
+        });
         let clear = async {
-            // The store would count the keys of rate limiters as entries, so they get a scan of their own.
-            let rate_keys = |rest: &str| pipeline.owns(rest) && is_rate_key(rest);
-            let others = |rest: &str| {
-                has_rate_keys.fetch_or(rate_keys(rest), Relaxed);
-                pipeline.owns(rest) && !is_rate_key(rest)
-            };
-            let deleted = self.delete_matching(&any, &others, &swept).await?;
+            let deleted = self.delete_matching(&entries).await?;
             if has_rate_keys.load(Relaxed) {
-                self.delete_matching(&any, &rate_keys, &swept_of_rates).await?;
+                self.delete_matching(&rates).await?;
             }
             Ok(deleted)
         };
-        let scan = |what, swept, of_rates: bool| {
-            let pipeline = pipeline.clone();
-            self.scan_of(what, &any, swept, move |rest| pipeline.owns(rest) && is_rate_key(rest) == of_rates)
-        };
-        let clear = self.inner.store.ensure(clear, || vec![scan("entries", &swept, false), scan("rates", &swept_of_rates, true)]);
-        Ok((self.count_deleted(Operation::Clear, clear).await?, has_rate_keys.into_inner()))
+        let clear = self.inner.store.ensure(clear, || [&entries, &rates].map(Arc::clone).map(Deletion::Matching).into());
+        Ok((self.count_deleted(Operation::Clear, clear).await?, has_rate_keys.load(Relaxed)))
     }
 
-    /// What repeats a scan. `what` tells it from the other scans of this cache.
-    fn scan_of(&self, what: &str, hint: &Glob, swept: &Swept, chosen: impl Fn(&str) -> bool + Send + Sync + 'static) -> Deletion {
-        let prefix = self.inner.pipeline.key_prefix.clone();
+    /// A scan that chooses keys without the cache's prefix. `what` tells it from the other scans of this cache.
+    fn scan_of(&self, what: &str, hint: Glob, chosen: impl Fn(&Pipeline, &str) -> bool + Send + Sync + 'static) -> Arc<Matching> {
+        let (prefix, pipeline) = (self.inner.pipeline.key_prefix.clone(), self.inner.pipeline.clone());
         let name = format!("{:?}", (&prefix, self.name(), self.stage(StageKind::Identity), what)).into();
-        Deletion::Matching(Arc::new(Matching {
-            name,
-            prefix,
-            hint: hint.clone(),
-            chosen: Box::new(chosen),
-            swept: swept.clone(),
-        }))
+        Arc::new(Matching { name, prefix, hint, chosen: Box::new(move |rest| chosen(&pipeline, rest)), swept: Swept::default() })
     }
 
-    /// Deletes the entries that match by their keys without the cache's prefix.
-    async fn delete_matching(
-        &self,
-        hint: &Glob,
-        matches: &(dyn Fn(&str) -> bool + Send + Sync),
-        swept: &Swept,
-    ) -> Result<u64, Error> {
+    async fn delete_matching(&self, scan: &Matching) -> Result<u64, Error> {
         self.wait_for_fills().await;
-        self.inner
-            .pending_claims
-            .note_deleted_where(|key, _| key.strip_prefix(&self.inner.pipeline.key_prefix).is_some_and(matches));
+        self.inner.pending_claims.note_deleted_where(|key, _| key.strip_prefix(&scan.prefix).is_some_and(&scan.chosen));
         let _invalidation = self.invalidate_all_local();
-        swept.record(self.inner.store.delete_matching(&self.inner.pipeline.key_prefix, hint, matches)).await
+        self.inner.store.sweep(scan).await
     }
 
     async fn count_deleted(&self, operation: Operation, delete: impl Future<Output = Result<u64, Error>>) -> Result<u64, Error> {
