@@ -120,7 +120,7 @@ impl Cache {
             check_size(limited::VALUE, value.len(), self.inner.pipeline.limits.value_bytes)?;
             let kept = self.inner.expiry.lifetime(None)?.kept;
             let key = self.stored_key((key, None)).await?;
-            self.swap(&key, seen, Replacement::NewExpiry { bytes: &value, due: None, kept }).await
+            self.swap(&self.inner.store, &key, seen, Replacement::NewExpiry { bytes: &value, due: None, kept }, None).await
         };
         self.timed(Operation::Set, replace).await
     }

@@ -189,9 +189,7 @@ impl Cache {
 
     /// Reads tags again that were read ahead. The first request has paid for that.
     pub(super) async fn is_invalidated_after_all(&self, stored: &[u8]) -> Result<bool, Error> {
-        let (prepaid, tags) = (self.inner.store.prepaid(), tags(stored));
-        let states = self.tag_states(&prepaid, &tags).await?;
-        Ok(!tags.iter().all(|tag| states.is_current(tag)))
+        self.is_invalidated_at(&self.inner.store.prepaid(), stored).await
     }
 
     /// Deletes such an entry. If it stays, the claim finds it and checks its tags.
@@ -208,13 +206,12 @@ impl Cache {
 
     pub(super) async fn is_invalidated_at(&self, store: &MeteredStore, stored: &[u8]) -> Result<bool, Error> {
         let tags = if self.has_envelope() { tags(stored) } else { Vec::new() };
-        let states = self.tag_states(store, &tags).await?;
-        Ok(!tags.iter().all(|tag| states.is_current(tag)))
+        self.any_invalidated(store, &tags).await
     }
 
     /// Whether one of these tags has another generation by now.
-    pub(super) async fn any_invalidated(&self, tags: &[Tag]) -> Result<bool, Error> {
-        let states = self.tag_states(&self.inner.store, tags).await?;
+    pub(super) async fn any_invalidated(&self, store: &MeteredStore, tags: &[Tag]) -> Result<bool, Error> {
+        let states = self.tag_states(store, tags).await?;
         Ok(!tags.iter().all(|tag| states.is_current(tag)))
     }
 

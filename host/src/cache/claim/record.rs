@@ -248,17 +248,17 @@ impl Record {
 
     pub(super) fn poll_found(&mut self, poll: u64, stored: Bytes) {
         self.rotation = Rotation::default();
-        self.tell(&News::Found(stored), |waiter| waiter.can_poll() && waiter.earlier_polls < poll);
+        self.tell(&News::Found(stored), |_, waiter| waiter.can_poll() && waiter.earlier_polls < poll);
     }
 
     pub(super) fn poll_failed(&mut self, error: Error) {
         self.flight.last_error = Some(error.clone());
-        self.tell(&News::Failed(error), |waiter| matches!(waiter.wants, Wants::Store { retries: false, .. }));
+        self.tell(&News::Failed(error), |_, waiter| matches!(waiter.wants, Wants::Store { retries: false, .. }));
     }
 
     /// Gives a result to the waiters of a healthy store. Its claim has to be valid still.
     pub(super) fn share_in_flight(&mut self, outcome: ComputeOutcome) {
-        self.tell(&News::Shared(outcome), |waiter| waiter.wants.is_in_flight());
+        self.tell(&News::Shared(outcome), |_, waiter| waiter.wants.is_in_flight());
     }
 
     pub(super) fn has_waiters_of(&self, computation: Id) -> bool {
@@ -268,11 +268,7 @@ impl Record {
 
     /// Gives a result that may be outdated by now to the waiters for which it is not.
     pub(super) fn share_with_earlier(&mut self, computation: Id, outcome: ComputeOutcome) {
-        let news = News::Shared(outcome);
-        for (_, waiter) in self.waiters.iter_mut().filter(|(id, waiter)| id.is_before(computation) && waiter.needs_result()) {
-            waiter.news = Some(news.clone());
-            self.woken.extend(waiter.waker.take());
-        }
+        self.tell(&News::Shared(outcome), |id, waiter| id.is_before(computation) && waiter.needs_result());
     }
 
     pub(super) fn has_waiters_before(&self, computation: Id) -> bool {
@@ -341,7 +337,7 @@ impl Record {
         match outcome {
             Some(outcome) if was_stand_in => self.share_with_earlier(id, outcome),
             _ if !self.has_waiters_of(id) => {}
-            Some(outcome) => self.tell(&News::Shared(outcome), waits),
+            Some(outcome) => self.tell(&News::Shared(outcome), |_, waiter| waits(waiter)),
             None => {
                 let chosen = self.choose(waits);
                 for (id, waiter) in self.waiters.iter_mut().filter(|(_, waiter)| waits(waiter) && waiter.news.is_none()) {
@@ -366,12 +362,12 @@ impl Record {
 
     pub(super) fn end_fill(&mut self) {
         self.pending_fill = None;
-        self.tell(&News::Ended, |waiter| waiter.wants == Wants::PendingFill);
+        self.tell(&News::Ended, |_, waiter| waiter.wants == Wants::PendingFill);
     }
 
-    fn tell(&mut self, news: &News, is_meant: impl Fn(&Waiter) -> bool) {
+    fn tell(&mut self, news: &News, is_meant: impl Fn(Id, &Waiter) -> bool) {
         let is_result = matches!(news, News::Shared(_) | News::Found(_));
-        for waiter in self.waiters.values_mut().filter(|waiter| is_meant(waiter) && (is_result || waiter.news.is_none())) {
+        for (_, waiter) in self.waiters.iter_mut().filter(|(id, it)| is_meant(**id, it) && (is_result || it.news.is_none())) {
             waiter.news = Some(news.clone());
             self.woken.extend(waiter.waker.take());
         }

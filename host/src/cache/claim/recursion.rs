@@ -19,23 +19,20 @@ impl Cache {
 
 tokio::task_local! {
     /// What this task is computing. A computation that waited for its own value would wait for ever.
-    static COMPUTATION: Computation;
+    static COMPUTATION: Arc<Computation>;
 }
-
-/// The entries that are being computed, and the computations around that.
-#[derive(Clone)]
-pub(in crate::cache) struct Computation(Arc<ComputedEntries>);
 
 enum ComputedKeys {
     One(Arc<str>),
     Many(HashSet<Arc<str>>),
 }
 
-struct ComputedEntries {
+/// The entries that are being computed, and the computations around that.
+pub(in crate::cache) struct Computation {
     /// Entries of two stores can have the same key.
     store: usize,
     keys: ComputedKeys,
-    outer: Option<Computation>,
+    outer: Option<Arc<Computation>>,
 }
 
 /// Identifies a store by its address, which is never used as a pointer.
@@ -45,25 +42,25 @@ fn store_id(store: &MeteredStore) -> usize {
 
 impl Computation {
     /// The computation of these entries of a cache. `is_awaited`: whether the current task waits for it.
-    pub(in crate::cache) fn of(cache: &Cache, vacancies: &[Vacancy], is_awaited: bool) -> Self {
+    pub(in crate::cache) fn of(cache: &Cache, vacancies: &[Vacancy], is_awaited: bool) -> Arc<Self> {
         let keys = match vacancies {
             [vacancy] => ComputedKeys::One(vacancy.place.key.clone()),
             _ => ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.place.key.clone()).collect()),
         };
         let outer = COMPUTATION.try_with(Clone::clone).ok().filter(|_| is_awaited);
-        Self(Arc::new(ComputedEntries { store: store_id(&cache.inner.store), keys, outer }))
+        Arc::new(Self { store: store_id(&cache.inner.store), keys, outer })
     }
 
     /// Runs the computation, so that lookups within it can detect recursion.
-    pub(in crate::cache) async fn scope<F: Future>(self, compute: impl FnOnce() -> F) -> F::Output {
+    pub(in crate::cache) async fn scope<F: Future>(self: Arc<Self>, compute: impl FnOnce() -> F) -> F::Output {
         // `compute` is called inside the scope, as it can do work before its first await.
         COMPUTATION.scope(self, async { compute().await }).await
     }
 
     fn includes(&self, store: usize, key: &str) -> bool {
-        std::iter::successors(Some(self), |computation| computation.0.outer.as_ref())
-            .filter(|computation| computation.0.store == store)
-            .any(|computation| match &computation.0.keys {
+        std::iter::successors(Some(self), |computation| computation.outer.as_deref())
+            .filter(|computation| computation.store == store)
+            .any(|computation| match &computation.keys {
                 ComputedKeys::One(computed) => **computed == *key,
                 ComputedKeys::Many(computed) => computed.contains(key),
             })

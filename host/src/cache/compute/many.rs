@@ -163,8 +163,7 @@ impl Cache {
             Ok(values) if values.len() == vacancies.len() => values,
             Ok(values) => {
                 let mistake = Invalid::ValueCount { keys: vacancies.len(), values: values.len() };
-                fail_waiters(&vacancies, &mistake.to_string()).await;
-                Vacancy::release_all(&vacancies).await;
+                fail_all(&vacancies, &mistake.to_string()).await;
                 return Err(Error::from(mistake).into());
             }
             Err(error) => {
@@ -205,7 +204,9 @@ async fn fill(encoded: impl AsRef<[(Vacancy, Bytes)]>) {
     Vacancy::end_all(encoded.as_ref(), &results).await;
 }
 
-pub(super) async fn fail_waiters(vacancies: &[Vacancy], why: &str) {
+/// Tells the waiters why there are no values, and releases the claims.
+pub(super) async fn fail_all(vacancies: &[Vacancy], why: &str) {
     let failures: Vec<_> = vacancies.iter().map(|vacancy| vacancy.fail_waiters(why)).collect();
     join_all(failures).await;
+    Vacancy::release_all(vacancies).await;
 }

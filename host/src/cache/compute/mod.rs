@@ -177,26 +177,25 @@ impl Cache {
 }
 
 /// Runs the computation of these vacancies. Their waiters learn of a panic.
-async fn run<F: Future>(computation: Computation, vacancies: &[Vacancy], compute: impl FnOnce() -> F) -> F::Output {
+async fn run<F: Future>(computation: Arc<Computation>, vacancies: &[Vacancy], compute: impl FnOnce() -> F) -> F::Output {
     // The panic goes on, so nobody sees what it has left behind.
     let panic = match AssertUnwindSafe(computation.scope(compute)).catch_unwind().await {
         Ok(result) => return result,
         Err(panic) => panic,
     };
-    many::fail_waiters(vacancies, "it panicked").await;
-    Vacancy::release_all(vacancies).await;
+    many::fail_all(vacancies, "it panicked").await;
     resume_unwind(panic)
 }
 
 impl Vacancy {
-    fn computation(&self, is_awaited: bool) -> Computation {
+    fn computation(&self, is_awaited: bool) -> Arc<Computation> {
         Computation::of(&self.cache, std::slice::from_ref(self), is_awaited)
     }
 
     /// Computes the value, and stores it.
     async fn compute<T, X, E, F>(
         self: &Arc<Self>,
-        computation: Computation,
+        computation: Arc<Computation>,
         compute: impl FnOnce() -> F,
     ) -> Result<T, ComputeError<E>>
     where

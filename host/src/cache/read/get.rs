@@ -85,7 +85,7 @@ impl Cache {
         let (ttl, tags) = self.inner.store.ttl_and_tags(&self.stored_key(key.parts()).await?).await?;
         // An entry without an envelope has no tags, even if its bytes look as if it had.
         let tags = if self.has_envelope() { tags } else { Vec::new() };
-        Ok(if self.any_invalidated(&tags).await? { Ttl::Absent } else { ttl })
+        Ok(if self.any_invalidated(&self.inner.store, &tags).await? { Ttl::Absent } else { ttl })
     }
 
     /// The get of one key.

@@ -118,7 +118,9 @@ impl Cache {
             let mut revision = Revision::read_at_once(self, &self.stored_key(key.parts()).await?, deadline).await?.1;
             loop {
                 revision.forget_expired();
-                if revision.has_value() || revision.attempt(CborChange::Set(value.clone()), expire, &self.tags).await?.is_some() {
+                if revision.has_value()
+                    || revision.attempt(None, CborChange::Set(value.clone()), expire, &self.tags).await?.is_some()
+                {
                     return Ok(!revision.has_value());
                 }
                 revision.read_again().await?;

@@ -148,7 +148,7 @@ impl Revision {
             // Before the read, the answer would prove nothing: the value could already be that of the next holder.
             check_held(guard.filter(|_| hold.is_none())).await?;
             let commit = async {
-                if let Some(done) = self.attempt_under(hold, change, expire, tags).await? {
+                if let Some(done) = self.attempt(hold, change, expire, tags).await? {
                     return Ok(done);
                 }
                 // The swap does not say which of its conditions has failed.
@@ -171,7 +171,7 @@ impl Revision {
             self.turn.iter().for_each(KeyTurn::finish);
             return Ok(Some(sum));
         }
-        let done = self.attempt(CborChange::Increment(by), expire, &self.cache.tags).await?;
+        let done = self.attempt(None, CborChange::Increment(by), expire, &self.cache.tags).await?;
         Ok(if let Some(Committed::Sum(sum)) = done { Some(sum) } else { None })
     }
 
@@ -192,18 +192,8 @@ impl Revision {
         Ok(sum.inspect(|_| cache.inner.metrics.written(1, stored.len())))
     }
 
-    /// `None` for a conflict.
+    /// `None` for a conflict. A new value also needs the `hold`.
     pub(super) fn attempt(
-        &self,
-        change: CborChange,
-        expire: Option<Duration>,
-        tags: &[String],
-    ) -> impl Future<Output = Result<Option<Committed>, Error>> {
-        self.attempt_under(None, change, expire, tags)
-    }
-
-    /// The same, where a new value also needs this hold.
-    fn attempt_under(
         &self,
         hold: Option<Hold<'_>>,
         change: CborChange,
@@ -230,7 +220,8 @@ impl Revision {
         let lifetime = if has_stale_period { rules.full_lifetime(expire) } else { rules.exact_lifetime(expire) }?;
         let (value, restarts, done) = match change {
             CborChange::Delete if seen.stored.is_some() => {
-                return Ok(cache.swap(key, seen.stored.as_ref(), Replacement::Nothing).await?.then_some(Committed::Done));
+                let is_deleted = cache.swap(&cache.inner.store, key, seen.stored.as_ref(), Replacement::Nothing, None).await?;
+                return Ok(is_deleted.then_some(Committed::Done));
             }
             CborChange::Touch if seen.has_value && lifetime.kept.is_some() => (None, true, Committed::Done),
             CborChange::Keep | CborChange::Delete | CborChange::Touch => return Ok(Some(Committed::Done)),
@@ -253,7 +244,7 @@ impl Revision {
             None => Replacement::SameExpiry(&bytes),
         };
         let prepaid = self.is_prepaid.then(|| cache.inner.store.prepaid());
-        if !cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new, hold).await? {
+        if !cache.swap(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new, hold).await? {
             return Ok(None);
         }
         // The update has happened, so this is not its error.
@@ -380,11 +371,7 @@ impl Cache {
     }
 
     /// Replaces an entry if it is still the one in `seen`, and returns whether it did. `key` is the store's.
-    pub(in crate::cache) async fn swap(&self, key: &str, seen: Option<&Bytes>, new: Replacement<'_>) -> Result<bool, Error> {
-        self.swap_at(&self.inner.store, key, seen, new, None).await
-    }
-
-    async fn swap_at(
+    pub(in crate::cache) async fn swap(
         &self,
         store: &MeteredStore,
         key: &str,

@@ -52,7 +52,7 @@ impl Cache {
     /// Has the store keep the tags for as long as their entry. Returns false if one of them was invalidated.
     async fn prolong_tags(&self, tags: &[Tag], kept: Millis) -> Result<bool, Error> {
         // An invalidated tag would get a new generation, which a full server refuses.
-        if self.any_invalidated(tags).await? {
+        if self.any_invalidated(&self.inner.store, tags).await? {
             return Ok(false);
         }
         let names: Vec<_> = tags.iter().map(|tag| tag.name.clone()).collect();
@@ -63,7 +63,7 @@ impl Cache {
     async fn touch_by_swap(&self, key: &str, expire: Option<Duration>, deadline: Instant) -> Result<bool, Error> {
         let (_, mut revision) = Revision::read_in_turn(self, key, deadline).await?;
         revision.is_prepaid = true;
-        while revision.attempt(CborChange::Touch, expire, &[]).await?.is_none() {
+        while revision.attempt(None, CborChange::Touch, expire, &[]).await?.is_none() {
             revision.read_again().await?;
         }
         Ok(revision.has_value())
