@@ -166,7 +166,7 @@ pub struct Caches {
     further_reads: Arc<[(StageKind, StageChoice)]>,
     /// For the reads of all guests of the tenant together.
     tenant_memory: Option<Arc<TenantReadMemory>>,
-    named_keys: NamedKeys,
+    named_keys: Arc<NamedKeys>,
     /// The platform's settings for all caches.
     defaults: Arc<CacheSettings>,
     /// By the names of caches.
@@ -249,7 +249,7 @@ impl Caches {
             stage_set: 0,
             further_reads: Arc::default(),
             tenant_memory: None,
-            named_keys: NamedKeys::default(),
+            named_keys: Arc::default(),
             defaults: Arc::default(),
             settings: Arc::default(),
             metrics,
@@ -279,7 +279,7 @@ impl Caches {
         // A name can mean another stage now, so copies that were decoded by the former one must not be served, and the names that it gave
         // to keys no longer count.
         let near = NearCaches::new(self.near.limits).following(&self.store.deletions);
-        Self { stages, near, named_keys: NamedKeys::default(), ..self.clone() }
+        Self { stages, near, named_keys: Arc::default(), ..self.clone() }
     }
 
     /// The same caches for one of several tenants who do not trust each other, such as guests. A stage that is a component gets
@@ -350,7 +350,7 @@ impl Caches {
             formats: Formats::new(&self.stages, settings.bare, &settings.reads_serializers, &settings.reads_compressors)?,
             stages: self.stages.clone(),
             stage_set: self.stage_set,
-            named_keys: self.named_keys.of_stage_set(self.stage_set),
+            named_keys: Arc::clone(&self.named_keys),
             limits: settings.limits,
             key_prefix,
             key_suffix: version::key_suffix(settings.version)?,

@@ -1,7 +1,5 @@
 //! Values between a guest and its caches. They are CBOR, unless the guest has asked for JSON too: see `cache.use-json` in the WIT.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 
 use super::budget::read_memory::Reservation;
@@ -24,8 +22,8 @@ impl Transport {
         if self == Self::Cbor {
             return;
         }
-        let convert = move |value: Bytes| Ok::<_, Infallible>(to_marked_json(&value, fidelity));
-        let Ok(json) = work_on(&cache.inner.pipeline.stages, value.clone(), convert).await;
+        let cbor = value.clone();
+        let json = work_on(&cache.inner.pipeline.stages, value.len(), move || to_marked_json(&cbor, fidelity)).await;
         let mut reserved = Reservation::of(cache.inner.read_memory.as_ref());
         if let Some(json) = json.filter(|json| reserved.try_reserve(json.len())) {
             *value = reserved.attach(json.into());
@@ -38,7 +36,8 @@ impl Transport {
         if self == Self::Cbor || !is_marked_json(value) {
             return;
         }
-        if let Ok(cbor) = work_on(&cache.inner.pipeline.stages, value.clone(), |json| from_marked_json(&json)).await {
+        let json = value.clone();
+        if let Ok(cbor) = work_on(&cache.inner.pipeline.stages, value.len(), move || from_marked_json(&json)).await {
             *value = cbor.into();
         }
         tokio::task::consume_budget().await;

@@ -54,7 +54,7 @@ fn change<'a>(cache: &OwnedCache, verdict: Verdict<'a>, options: RewriteOptions)
     if changes_key && !options.decrypt && own.writing_id()?.is_none() {
         return Err(Invalid::WouldDecrypt.into());
     }
-    if changes_stages == Ok(true) && rivals().any(|rival| !rival.has_writing_stages_of(own)) {
+    if changes_stages == Ok(true) && rivals().any(|rival| rival.present_stages() != own.present_stages()) {
         changes_stages = Err(cache.unclear());
     }
     match changes_stages {

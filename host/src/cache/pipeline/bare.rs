@@ -1,15 +1,13 @@
 //! Entries without an envelope. Nothing records which compressor wrote one, or whether any did, so the bytes have to show it.
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
-use tokio::runtime::Handle;
 
-use super::{LARGE, Origin, Pipeline, compression_error, stage_error};
+use super::{Origin, Pipeline, compression_error, stage_error, work_on};
 use crate::cache::faults::is_refusal;
 use crate::cbor::rounded_integer;
 use crate::envelope::Envelope;
 use crate::error::{Corrupt, Error, Invalid, StageError, StageFault, StageKind};
-use crate::stage::{Compressor, Registered, run_large};
+use crate::stage::{Compressor, Registered};
 
 impl Pipeline {
     /// The bytes of the entry for a serialized value.
@@ -68,16 +66,7 @@ impl Pipeline {
     /// envelope, because only another program writes such an integer.
     pub(in crate::cache) async fn check_integers_stay(&self, stored: &Bytes, value: Bytes) -> Result<(), Error> {
         let json = self.decompress_bare(stored).await?;
-        let is_large = json.len().max(value.len()) > LARGE;
-        let search = move || rounded_integer(&json, &value);
-        let path = match Handle::try_current() {
-            // The job fails only if the runtime is shutting down.
-            Ok(runtime) if is_large => {
-                let job = async move { run_large(&runtime, search.clone()).await.unwrap_or_else(|_| search()) };
-                self.stages.charged_work(job.boxed()).await
-            }
-            _ => search(),
-        };
+        let path = work_on(&self.stages, json.len().max(value.len()), move || rounded_integer(&json, &value)).await;
         let Some(path) = path else { return Ok(()) };
         let place = if path.is_empty() { "the stored value".to_owned() } else { format!("`{path}`") };
         let why = format!(

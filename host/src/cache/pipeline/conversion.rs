@@ -68,16 +68,8 @@ impl Pipeline {
 
     /// The stages and formats that [`Pipeline::convert`] gives to an entry.
     pub(in crate::cache) fn stages_after(&self, wrote: WritingStages) -> WritingStages {
-        let [serializer, compressor] = self.writing_stages();
-        if [serializer, compressor] == [wrote.serializer, wrote.compressor] && self.readers("", wrote).is_ok() {
-            return wrote;
-        }
-        WritingStages {
-            serializer,
-            compressor,
-            serializer_format: self.serializer.as_ref().and_then(|stage| stage.stage().format()),
-            compressor_format: self.compressor.as_ref().and_then(|stage| stage.stage().format()),
-        }
+        let stays = self.writing_stages() == [wrote.serializer, wrote.compressor] && self.readers("", wrote).is_ok();
+        if stays { wrote } else { self.present_stages() }
     }
 
     /// The same entry with the present key. Expiry, claim and tags stay.
@@ -117,8 +109,7 @@ impl Pipeline {
     /// Reads back what each new stage writes, because the former bytes are about to be replaced.
     async fn change_stages(&self, key: &str, stored: &Bytes, finding: &mut Finding) -> Result<Bytes, Error> {
         let ((mut envelope, payload), mut digests) = (self.open_to_convert(key, stored)?, digests(stored));
-        let former =
-            self.payload(key, &envelope, WritingStages::new(envelope.serializer, envelope.compressor, digests), payload)?;
+        let former = self.payload(key, &envelope, digests, payload)?;
         let mut payload = match former.compressor {
             Some(stage) => self.decompress(stage, former.bytes).await?,
             None => former.bytes,

@@ -1,6 +1,7 @@
 //! Turns values into the bytes of entries and back, and keys into the store's keys. Does not access the store.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -52,7 +53,7 @@ pub(super) struct Pipeline {
     /// Tells sets of a tenant's own stages apart, in which one name can mean different stages. 0: the platform's stages.
     pub(super) stage_set: u64,
     /// The keys of the names that an identity gave which is not built in.
-    pub(super) named_keys: NamedKeys,
+    pub(super) named_keys: Arc<NamedKeys>,
     pub(super) limits: CacheLimits,
 }
 
@@ -64,17 +65,6 @@ pub(super) struct EncodedValue {
     compressed: bool,
     /// The formats in which the serializer and the compressor wrote it.
     formats: [Option<Digest>; 2],
-}
-
-/// The times in an entry's envelope.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Timestamps {
-    /// When the entry is written, in milliseconds since 1970.
-    pub(super) created: u64,
-    /// When the value is due to be computed again, in milliseconds since 1970; `None`: never.
-    pub(super) expires: Option<u64>,
-    /// How long the value took to compute, in milliseconds; 0: unknown.
-    pub(super) took: u32,
 }
 
 /// Which stage vouches for the input of a serializer, and so for its output.
@@ -114,7 +104,8 @@ impl Pipeline {
         let Some(stage) = &self.identity else { return immediate(self.key_of_name(key, escape)) };
         let named = move |identity| {
             let name = self.key_from_identity(stage, identity)?;
-            if !stage.stage().must_separate_keys() || self.named_keys.record(&name, Digest::of_key(&self.cache, key, content)) {
+            let digest = || Digest::of_key(&self.cache, key, content);
+            if !stage.stage().must_separate_keys() || self.named_keys.record(self.stage_set, &name, digest()) {
                 return Ok(name);
             }
             Err(Corrupt::OtherKey { key: name, identity: stage.name().to_owned() }.into())
@@ -163,11 +154,7 @@ impl Pipeline {
     }
 
     fn full_key(&self, identity: &str) -> String {
-        let mut key = String::with_capacity(self.key_prefix.len() + identity.len() + self.key_suffix.len());
-        key.push_str(&self.key_prefix);
-        key.push_str(identity);
-        key.push_str(&self.key_suffix);
-        key
+        [self.key_prefix.as_str(), identity, &self.key_suffix].concat()
     }
 
     /// Translates a pattern of keys into a filter of the store's keys without their prefix. The [`Glob`] lets the store skip most
@@ -306,28 +293,25 @@ impl Pipeline {
         check_output(compressed.len(), largest_payload(self.limits.value_bytes)).map_err(compression_error(stage))
     }
 
-    /// Puts the envelope around a value, if the cache has envelopes. `key` is the store's.
-    pub(super) fn wrap(&self, key: &str, value: EncodedValue, timestamps: Timestamps, tags: &[Tag]) -> Result<Bytes, Error> {
+    /// Puts the envelope around a value, if the cache has envelopes. `key` is the store's. The envelope gets the times of `timed`.
+    pub(super) fn wrap(&self, key: &str, value: EncodedValue, timed: Envelope, tags: &[Tag]) -> Result<Bytes, Error> {
         if self.formats.bare {
             return Ok(value.bytes);
         }
-        let envelope = Envelope {
-            compressed: value.compressed,
-            serializer: stage_id(self.serializer.as_ref()),
-            compressor: stage_id(self.compressor.as_ref()),
-            created: timestamps.created,
-            expires: timestamps.expires,
-            took: timestamps.took,
-            ..Envelope::default()
-        };
+        let [serializer, compressor] = self.writing_stages();
+        let envelope = Envelope { compressed: value.compressed, serializer, compressor, ..timed };
         let [serializer, compressor] = value.formats;
-        let digests = Digests { key: self.checked_identity().and_then(|_| self.named_keys.key_of(key)), serializer, compressor };
+        let digests = Digests {
+            key: self.checked_identity().and_then(|_| self.named_keys.key_of(self.stage_set, key)),
+            serializer,
+            compressor,
+        };
         self.seal(key, envelope, digests, tags, &value.bytes)
     }
 
     /// The envelope of a counter, if a store can write one without the stages. A compressor that is not built in may be a cipher.
     pub(super) fn plain_envelope(&self, created: u64) -> Option<Envelope> {
-        let (serializer, compressor) = (stage_id(self.serializer.as_ref()), stage_id(self.compressor.as_ref()));
+        let [serializer, compressor] = self.writing_stages();
         let is_plain = [StageId::NONE, StageId::CBOR, StageId::JSON].contains(&serializer)
             && (compressor == StageId::NONE || compressor.is_built_in())
             && !self.formats.bare
@@ -337,11 +321,11 @@ impl Pipeline {
     }
 
     /// The same entry with other times and tags. Its payload stays as it is, whichever stages wrote it.
-    pub(super) fn wrap_again(&self, key: &str, stored: Bytes, timestamps: Timestamps, tags: &[Tag]) -> Result<Bytes, Error> {
+    pub(super) fn wrap_again(&self, key: &str, stored: Bytes, timed: Envelope, tags: &[Tag]) -> Result<Bytes, Error> {
         if self.formats.bare {
             return Ok(stored);
         }
-        let (digests, Timestamps { created, expires, took }) = (digests(&stored), timestamps);
+        let (digests, Envelope { created, expires, took, .. }) = (digests(&stored), timed);
         let (envelope, payload) = self.unseal(key, stored)?;
         self.seal(key, Envelope { created, expires, took, claim: None, ..envelope }, digests, tags, &payload)
     }
@@ -380,14 +364,15 @@ impl Pipeline {
         let wrote = digests(&stored);
         let (envelope, bytes) = self.unseal(key, stored)?;
         if let Some(identity) = self.checked_identity()
-            && differ(wrote.key, self.named_keys.key_of(key))
+            && wrote.key.zip(self.named_keys.key_of(self.stage_set, key)).is_some_and(|(wrote, reads)| wrote != reads)
         {
             return Err(Corrupt::OtherKey { key: key.to_owned(), identity: identity.name().to_owned() }.into());
         }
-        self.payload(key, &envelope, WritingStages::new(envelope.serializer, envelope.compressor, wrote), bytes)
+        self.payload(key, &envelope, wrote, bytes)
     }
 
-    fn payload(&self, key: &str, envelope: &Envelope, mut wrote: WritingStages, bytes: Bytes) -> Result<Payload<'_>, Error> {
+    fn payload(&self, key: &str, envelope: &Envelope, digests: Digests, bytes: Bytes) -> Result<Payload<'_>, Error> {
+        let mut wrote = WritingStages::new(envelope.serializer, envelope.compressor, digests);
         wrote.compressor_format = wrote.compressor_format.filter(|_| envelope.compressed);
         let (serializer, compressor) = self.readers(key, wrote)?;
         if envelope.compressed && compressor.is_none() {
@@ -413,10 +398,8 @@ impl Pipeline {
 
     /// The error for an entry that was written by a stage which this cache does not read.
     fn unreadable_stage(&self, key: &str, kind: StageKind, wrote: StageId) -> Corrupt {
-        let own = match kind {
-            StageKind::Serializer => stage_id(self.serializer.as_ref()),
-            _ => stage_id(self.compressor.as_ref()),
-        };
+        let [serializer, compressor] = self.writing_stages();
+        let own = if kind == StageKind::Serializer { serializer } else { compressor };
         let reads: Vec<_> = std::iter::once(own).chain(self.formats.ids(kind)).map(|id| self.stages.describe(kind, id)).collect();
         Corrupt::OtherStage { key: key.to_owned(), kind, wrote: self.stages.describe(kind, wrote), reads: reads.join(", ") }
     }
@@ -450,15 +433,10 @@ impl Pipeline {
     }
 }
 
-/// Whether two digests are known and differ.
-fn differ(wrote: Option<Digest>, reads: Option<Digest>) -> bool {
-    wrote.zip(reads).is_some_and(|(wrote, reads)| wrote != reads)
-}
-
 /// Refuses an entry that the stage wrote in another format than the one it reads.
 fn check_format(key: &str, (kind, name): (StageKind, &str), wrote: Option<Digest>, reads: Option<Digest>) -> Result<(), Corrupt> {
     match wrote {
-        Some(format) if differ(wrote, reads) => {
+        Some(format) if reads.is_some_and(|reads| reads != format) => {
             Err(Corrupt::OtherFormat { key: key.to_owned(), kind, name: name.to_owned(), format: format.to_string() })
         }
         _ => Ok(()),
@@ -521,15 +499,12 @@ impl Pipeline {
         [stage_id(self.serializer.as_ref()), stage_id(self.compressor.as_ref())]
     }
 
-    /// Whether both write with stages of the same names and formats.
-    pub(super) fn has_writing_stages_of(&self, other: &Self) -> bool {
-        let formats = |it: &Self| {
-            [
-                it.serializer.as_ref().map(|stage| stage.stage().format()),
-                it.compressor.as_ref().map(|stage| stage.stage().format()),
-            ]
-        };
-        self.writing_stages() == other.writing_stages() && formats(self) == formats(other)
+    /// The same with their formats.
+    pub(super) fn present_stages(&self) -> WritingStages {
+        let [serializer, compressor] = self.writing_stages();
+        let serializer_format = self.serializer.as_ref().and_then(|stage| stage.stage().format());
+        let compressor_format = self.compressor.as_ref().and_then(|stage| stage.stage().format());
+        WritingStages { serializer, compressor, serializer_format, compressor_format }
     }
 
     /// Whether both give the same value or error for each entry, by the same instances of their stages.
@@ -572,25 +547,22 @@ pub(super) fn immediate<'a, T, E>(result: Result<T, E>) -> ReadyOrLater<'a, T, E
 
 /// Returns a value if it is CBOR.
 pub(super) fn check_cbor(stages: &Stages, value: Bytes) -> ReadyOrLater<'static, Bytes, CborFault> {
-    work_on(stages, value, |value| cbor::check(&value).map(|()| value))
+    work_on(stages, value.len(), move || cbor::check(&value).map(|()| value))
 }
 
-/// Makes a pass over a value. If that can take over a millisecond, another thread does it.
-pub(super) fn work_on<T: Send + 'static, E: Send + 'static>(
+/// Makes a pass over a value of this size. If that can take over a millisecond, another thread does it.
+pub(super) fn work_on<T: Send + 'static>(
     stages: &Stages,
-    value: Bytes,
-    work: impl Fn(Bytes) -> Result<T, E> + Copy + Send + 'static,
-) -> ReadyOrLater<'static, T, E> {
+    size: usize,
+    work: impl FnOnce() -> T + Clone + Send + 'static,
+) -> Either<Ready<T>, BoxFuture<'static, T>> {
     match Handle::try_current() {
-        Ok(runtime) if value.len() > LARGE => {
-            let result = async move {
-                let copy = value.clone();
-                // The job fails only if the runtime is shutting down.
-                run_large(&runtime, move || work(copy)).await.unwrap_or_else(|_| work(value))
-            };
-            stages.charged_work(result.boxed()).right_future()
+        Ok(runtime) if size > LARGE => {
+            // The job fails only if the runtime is shutting down.
+            let job = async move { run_large(&runtime, work.clone()).await.unwrap_or_else(|_| work()) };
+            stages.charged_work(job.boxed()).right_future()
         }
-        _ => immediate(work(value)),
+        _ => ready(work()).left_future(),
     }
 }
 

@@ -7,20 +7,14 @@
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use crate::envelope::Digest;
 use crate::util::lock;
 
-/// The names that were used recently, with their keys. Cheap to clone.
-#[derive(Debug, Clone, Default)]
-pub(in crate::cache) struct NamedKeys {
-    shared: Arc<Inner>,
-    stage_set: u64,
-}
-
+/// The names that were used recently, with their keys. All sets of stages share the room.
 #[derive(Debug, Default)]
-struct Inner {
+pub(in crate::cache) struct NamedKeys {
     hasher: RandomState,
     names: Mutex<Names>,
 }
@@ -38,15 +32,10 @@ struct Names {
 const GENERATION: usize = if cfg!(test) { 7 << 8 } else { 7 << 15 };
 
 impl NamedKeys {
-    /// The names that another set of stages gives. All sets share the room.
-    pub(in crate::cache) fn of_stage_set(&self, stage_set: u64) -> Self {
-        Self { shared: Arc::clone(&self.shared), stage_set }
-    }
-
     /// Records that a name stands for a key. False if it stands for another one already.
-    pub(in crate::cache) fn record(&self, name: &str, key: Digest) -> bool {
-        let name = self.shared.hasher.hash_one((self.stage_set, name));
-        let mut names = lock(&self.shared.names);
+    pub(in crate::cache) fn record(&self, stage_set: u64, name: &str, key: Digest) -> bool {
+        let name = self.hasher.hash_one((stage_set, name));
+        let mut names = lock(&self.names);
         if let Some(known) = names.recent.get(&name) {
             return *known == key;
         }
@@ -59,9 +48,9 @@ impl NamedKeys {
     }
 
     /// The key that a name stands for; `None` if it was not used recently.
-    pub(in crate::cache) fn key_of(&self, name: &str) -> Option<Digest> {
-        let name = self.shared.hasher.hash_one((self.stage_set, name));
-        let names = lock(&self.shared.names);
+    pub(in crate::cache) fn key_of(&self, stage_set: u64, name: &str) -> Option<Digest> {
+        let name = self.hasher.hash_one((stage_set, name));
+        let names = lock(&self.names);
         names.recent.get(&name).or_else(|| names.former.get(&name)).copied()
     }
 }
@@ -70,6 +59,7 @@ impl NamedKeys {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+    use std::sync::Arc;
     use std::time::Duration;
 
     use bytes::Bytes;
@@ -219,15 +209,15 @@ mod tests {
     fn name_stands_for_one_key_as_long_as_it_is_in_use() {
         let names = NamedKeys::default();
         let [one, other] = ["one", "other"].map(|key| Digest::of_key("pages", key, None));
-        assert!(names.record("name", one) && !names.record("name", other));
+        assert!(names.record(0, "name", one) && !names.record(0, "name", other));
         for number in 0..3 * GENERATION {
-            assert!(names.record(&number.to_string(), other));
+            assert!(names.record(0, &number.to_string(), other));
             if number % 100 == 0 {
-                assert!(!names.record("name", other), "{number}");
+                assert!(!names.record(0, "name", other), "{number}");
             }
         }
-        assert_eq!(names.key_of("name"), Some(one));
-        assert_eq!(names.key_of("0"), None);
-        assert!(lock(&names.shared.names).recent.len() <= GENERATION && lock(&names.shared.names).former.len() <= GENERATION);
+        assert_eq!(names.key_of(0, "name"), Some(one));
+        assert_eq!(names.key_of(0, "0"), None);
+        assert!(lock(&names.names).recent.len() <= GENERATION && lock(&names.names).former.len() <= GENERATION);
     }
 }

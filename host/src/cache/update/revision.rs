@@ -13,12 +13,11 @@ use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::budget::read_memory::Reservation;
 use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
-use crate::cache::pipeline::Timestamps;
 use crate::cache::tags::{TAG_LEASE, TagPreconditions};
 use crate::cache::{Cache, Key};
 use crate::cbor::ValueFormat;
 use crate::clock::{MAX_TIME, Millis, after};
-use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
+use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Envelope, Tag, has_no_value, is_tagged, tags};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::lock::LockHolder;
 use crate::store::{Counter, IncrementRequest, LockKeys, Replacement, Reply, SwapRequest, Token, Ttl};
@@ -406,8 +405,8 @@ fn keeps_tags(names: &[String], known: &[Tag]) -> bool {
     names.is_empty() || names.iter().eq(known.iter().map(|tag| &tag.name))
 }
 
-/// The times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.
-fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Timestamps {
+/// An envelope with the times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.
+fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Envelope {
     let header = EntryHeader::read(stored);
     let expires = match (lifetime, header) {
         // The store replaces this by a time of its own clock.
@@ -418,7 +417,7 @@ fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Times
     };
     // An entry must never get its former bytes back, or a late swap would succeed.
     let created = EntryOrigin::at(stored).map_or(now, |former| now.max(former.created.saturating_add(1)));
-    Timestamps { created, expires, took: header.map_or(0, |header| header.took) }
+    Envelope { created, expires, took: header.map_or(0, |header| header.took), ..Envelope::default() }
 }
 
 pub(super) fn contended(cache: &Cache, key: &str) -> Error {

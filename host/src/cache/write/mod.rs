@@ -14,10 +14,10 @@ use super::freshness::EntryLifetime;
 use super::key::KeyParts;
 use super::metrics::Operation;
 use super::ordered_futures::OrderedFutures;
-use super::pipeline::{EncodedValue, Timestamps};
+use super::pipeline::EncodedValue;
 use super::{CHUNK_ENTRIES, Cache, Inner, Key};
 use crate::cbor;
-use crate::envelope::Tag;
+use crate::envelope::{Envelope, Tag};
 use crate::error::Error;
 use crate::store::{ClaimRenewal, Entry, FillRequest, WriteCondition};
 
@@ -183,8 +183,8 @@ impl Cache {
         let now = self.inner.store.now();
         // The store replaces this by a time of its own clock.
         let expires = lifetime.due.map(|due| now.saturating_add(due.millis()));
-        let timestamps = Timestamps { created: now, expires, took };
-        let bytes = self.inner.pipeline.wrap(&key, value, timestamps, tags)?;
+        let timed = Envelope { created: now, expires, took, ..Envelope::default() };
+        let bytes = self.inner.pipeline.wrap(&key, value, timed, tags)?;
         Ok(FillRequest {
             entry: Entry { key, bytes },
             replaces: WriteCondition::Anything,
