@@ -1,21 +1,11 @@
 //! Decides by its header what a rewrite does with an entry. Does not access the store.
 
 use super::RewriteOptions;
-use super::owners::{OwnedCache, Verdict};
+use super::owners::Verdict;
 use super::plan::SeenEntry;
 use crate::cache::Cache;
 use crate::envelope::{MAGIC, Stamp};
 use crate::error::{Corrupt, Error, Invalid};
-
-pub(super) enum Decision<'a> {
-    /// It needs no change, or is left out.
-    Nothing,
-    Change(Change<'a>),
-    /// It stays, and needs its former key or stages.
-    Leave(Error),
-    /// It stays, because it is another program's.
-    Skip(Error),
-}
 
 /// What changes of an entry.
 pub(super) struct Change<'a> {
@@ -25,19 +15,10 @@ pub(super) struct Change<'a> {
     pub(super) changes_stages: Result<bool, Error>,
 }
 
-/// `head` is the start of the entry.
-pub(super) fn decide<'a>(entry: &'a SeenEntry, head: &[u8], options: RewriteOptions) -> Decision<'a> {
-    let Some(verdict) = entry.cache.verdict(&entry.key, entry.stamp) else { return Decision::Nothing };
-    match change(&entry.cache, verdict, options) {
-        Ok(change) => change.map_or(Decision::Nothing, Decision::Change),
-        Err(why) if is_foreign(entry, head, &why) => Decision::Skip(why),
-        Err(why) => Decision::Leave(why),
-    }
-}
-
-/// Changes only what all possible owners would change alike. `None` for an entry that needs no change.
-fn change<'a>(cache: &OwnedCache, verdict: Verdict<'a>, options: RewriteOptions) -> Result<Option<Change<'a>>, Error> {
-    let Verdict { owner, outdated, rivals } = verdict;
+/// Changes only what all possible owners would change alike. `None` for an entry that needs no change, or is left out.
+/// After an error the entry stays. It then needs its former key or stages, unless it [is foreign](is_foreign).
+pub(super) fn decide(SeenEntry { key, cache, stamp }: &SeenEntry, options: RewriteOptions) -> Result<Option<Change<'_>>, Error> {
+    let Some(Verdict { owner, outdated, rivals }) = cache.verdict(key, *stamp) else { return Ok(None) };
     let (changes_key, mut changes_stages) = (outdated.key?, if options.keys_only { Ok(false) } else { outdated.stages });
     if !changes_key && changes_stages == Ok(false) {
         return Ok(None);
@@ -63,8 +44,8 @@ fn change<'a>(cache: &OwnedCache, verdict: Verdict<'a>, options: RewriteOptions)
     }
 }
 
-/// Whether an entry that cannot be changed is another program's.
-fn is_foreign(SeenEntry { cache, stamp, .. }: &SeenEntry, head: &[u8], why: &Error) -> bool {
+/// Whether an entry that cannot be changed is another program's. `head` is its start.
+pub(super) fn is_foreign(SeenEntry { cache, stamp, .. }: &SeenEntry, head: &[u8], why: &Error) -> bool {
     let is_not_chosen = cache.is_chosen == Some(false);
     match (stamp, why) {
         // The limit is that of a cache's name. Bytes that begin like an envelope are a damaged entry.

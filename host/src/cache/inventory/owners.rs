@@ -23,6 +23,7 @@ pub(super) struct Owner {
 }
 
 /// One cache under one prefix, as each of its possible owners opens it.
+#[derive(Default)]
 pub(super) struct OwnedCache {
     pub(super) prefix: String,
     pub(super) name: String,
@@ -181,14 +182,7 @@ impl OwnedCache {
     /// A cache whose caller is its owner.
     pub(super) fn of(cache: &Cache) -> Self {
         let handles = vec![Handle { is_wanted: true, is_http: false, cache: Ok(cache.clone()) }];
-        Self {
-            prefix: String::new(),
-            name: cache.name().to_owned(),
-            handles,
-            is_known: true,
-            is_chosen: None,
-            tenants: BTreeSet::new(),
-        }
+        Self { name: cache.name().to_owned(), handles, is_known: true, ..Self::default() }
     }
 
     /// An entry belongs to the owners that can read most of it. `None` for an entry that is left out.

@@ -11,7 +11,7 @@ use tokio::task::consume_budget;
 use tokio::time::{Instant, sleep};
 
 use super::Inventory;
-use super::decision::{Change, Decision, decide};
+use super::decision::{Change, decide, is_foreign};
 use super::owners::OwnedCache;
 use super::plan::{RewriteAction, RewriteGroup, SeenEntry, Tallies, without_values};
 use super::scan::{Page, Scan, WHOLE_HEADER, read_heads};
@@ -300,13 +300,11 @@ impl Rewrite {
 
     /// `None` if the entry stays. It is recorded then, unless it needs no change.
     fn change_of<'a>(&self, entry: &'a SeenEntry, head: &[u8]) -> Option<Change<'a>> {
-        match decide(entry, head, self.options) {
-            Decision::Change(change) => return Some(change),
-            Decision::Leave(why) => self.record(entry.clone(), RewriteAction::Leave, why.into()),
-            Decision::Skip(why) => self.record(entry.clone(), RewriteAction::Skip, why.into()),
-            Decision::Nothing => {}
-        }
-        None
+        decide(entry, self.options).unwrap_or_else(|why| {
+            let action = if is_foreign(entry, head, &why) { RewriteAction::Skip } else { RewriteAction::Leave };
+            self.record(entry.clone(), action, why.into());
+            None
+        })
     }
 
     fn record(&self, entry: SeenEntry, action: RewriteAction, finding: Finding) {
