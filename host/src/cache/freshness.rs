@@ -171,6 +171,11 @@ pub(super) fn freshness_at(stored: &[u8], now: u64, early: impl FnOnce(u32) -> u
     }
 }
 
+/// Whether a value is being computed again, or has expired at `now`.
+pub(super) fn is_stale(header: EntryHeader, now: u64) -> bool {
+    header.is_leased() || header.expires.is_some_and(|expires| expires <= now)
+}
+
 /// For how long what was read at `now` can be served without asking the store again; `None`: not at all. `early` as for
 /// [`freshness_at`].
 pub(super) fn fresh_for(stored: &[u8], now: u64, early: impl FnOnce(u32) -> u64) -> Option<Duration> {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::future::try_join;
 
 use super::budget::metered_store::MeteredStore;
+use super::freshness::is_stale;
 use super::metrics::Operation;
 use super::{Cache, Key, Ttl};
 use crate::envelope::{EntryHeader, EntryOrigin, KeyId, has_no_value, key_id};
@@ -181,14 +182,9 @@ impl Cache {
             return Ok(None);
         };
         self.inner.metrics.served(&stored);
-        let due = self.is_due(&stored);
+        let (now, header) = (self.inner.store.now(), EntryHeader::read(&stored).filter(|_| self.has_envelope()));
+        let due = header.is_some_and(|header| is_stale(header, now));
         Ok(Some(Peeked { value: self.inner.pipeline.decode(key, stored).await?, due }))
-    }
-
-    fn is_due(&self, stored: &[u8]) -> bool {
-        let now = self.inner.store.now();
-        let due = |header: EntryHeader| header.is_leased() || header.expires.is_some_and(|expires| expires <= now);
-        self.has_envelope() && EntryHeader::read(stored).is_some_and(due)
     }
 
     /// Returns how much longer the value of an entry is fresh, and how much longer the entry is stored; `None` if there is no

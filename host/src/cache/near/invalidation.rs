@@ -38,7 +38,7 @@ pub(super) fn copies(bytes: u64) -> Copies {
 /// What a near cache knows about changes in the store.
 pub(super) struct InvalidationState {
     copies: Copies,
-    number: u64,
+    pub(super) number: u64,
     /// Odd while the store sends notifications of all changes. Copies of an earlier epoch are invalid.
     epoch: AtomicU64,
     /// Until when the notifications are known to arrive, in milliseconds after `origin`.
@@ -70,11 +70,6 @@ impl InvalidationState {
         let (epoch, flushes, ended) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
         let (trusted_until, origin) = (AtomicU64::new(u64::MAX), Instant::now());
         Self { copies, number, epoch, trusted_until, origin, flushes, ended, changes, hasher: RandomState::new() }
-    }
-
-    #[cfg(test)]
-    pub(super) fn number(&self) -> u64 {
-        self.number
     }
 
     fn changes(&self, key: &str) -> &AtomicU64 {

@@ -228,8 +228,14 @@ impl Cache {
     /// Notes that an entry is about to be read for a copy. `None` if changes of the entry may be missed.
     pub(super) fn begin_copy(&self, near: &NearCache, key: &str) -> Option<ReadToken> {
         let token = near.state.begin_read(key, Instant::now());
-        if token.is_none() {
-            near.restart_tracking(&self.inner.pipeline.key_prefix, &*self.inner.store.free);
+        // Changes are tracked in the current runtime, if the one that did so has ended.
+        if token.is_none() && near.state.ended.swap(false, Ordering::SeqCst) {
+            let mut tracking = lock(&near.tracking);
+            if near.has_place() {
+                // The store must not know the listener under two numbers.
+                *tracking = None;
+                *tracking = self.inner.store.free.track(&near.key_prefix, near.state.clone());
+            }
         }
         token
     }
@@ -310,18 +316,6 @@ impl NearCache {
                 self.state.insert(key, value, token, after(token.sent_at, lasts.min(self.max_age)));
             }
             _ => self.state.remove(key),
-        }
-    }
-
-    /// Tracks changes in the current runtime, if the one that did so has ended.
-    fn restart_tracking(&self, key_prefix: &str, store: &dyn Store) {
-        if self.state.ended.swap(false, Ordering::SeqCst) {
-            let mut tracking = lock(&self.tracking);
-            if self.has_place() {
-                // The store must not know the listener under two numbers.
-                *tracking = None;
-                *tracking = store.track(key_prefix, self.state.clone());
-            }
         }
     }
 

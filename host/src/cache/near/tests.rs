@@ -129,7 +129,7 @@ fn near_copies_stay_within_their_limit() {
     for state in &all {
         state.trust();
         for number in 0..1_000 {
-            let key = format!("{}/{number}", state.number());
+            let key = format!("{}/{number}", state.number);
             state.insert(&key, &page, state.begin_read(&key, now).unwrap(), until);
         }
         let large: Bytes = vec![7; 200_000].into();
@@ -138,7 +138,7 @@ fn near_copies_stay_within_their_limit() {
     near_caches.copies.run_pending_tasks();
     assert!(near_caches.copies.weighted_size() <= BYTES, "{} bytes", near_caches.copies.weighted_size());
     let kept =
-        |state: &InvalidationState| (0..1_000).filter(|n| state.get(&format!("{}/{n}", state.number()), now).is_some()).count();
+        |state: &InvalidationState| (0..1_000).filter(|n| state.get(&format!("{}/{n}", state.number), now).is_some()).count();
     let kept: usize = all.iter().map(kept).sum();
     // About 1,105 bytes each.
     assert!((45..=90).contains(&kept), "{kept} copies in {BYTES} bytes");

@@ -167,7 +167,7 @@ impl Cache {
             let rules = self.rules(request.purpose, 1);
             let (key, mut entry) = self.entry(rules, name, named);
             let (mut reserved, mut invalidated) = (Reservation::of(self.inner.read_memory.as_ref()), None);
-            let is_shared = near.is_none() && matches!(entry.progress.action(), Action::Read);
+            let is_shared = near.is_none() && matches!(entry.progress.action, Action::Read);
             if is_shared {
                 // Of the callers that want a popular entry, the first has sent its claim already.
                 let claims = self.claims_ahead(rules, [(&*key, name)].into_iter()) && !self.inner.ongoing.reads.is_awaited(&key);
@@ -215,7 +215,7 @@ impl Cache {
         for (&(name, content), place) in given.iter().zip(&mut values) {
             let (key, mut entry) = self.entry(rules, name, self.stored_key((name, content)).await);
             // At once, because an identity that runs out of time would do so for each key.
-            if let Action::End(End::Error(error)) = entry.progress.action()
+            if let Action::End(End::Error(error)) = &entry.progress.action
                 && request.purpose != Purpose::JoinedGet
             {
                 return Err(error.clone());
@@ -248,7 +248,7 @@ impl Cache {
 
     /// The result for an entry that has no key in the store, because of `error`.
     pub(in crate::cache) fn read_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Outcome<T>, Error> {
-        match self.entry(self.rules(purpose, 1), "", Err(error)).1.progress.into_action() {
+        match self.entry(self.rules(purpose, 1), "", Err(error)).1.progress.action {
             Action::End(End::Error(error)) => Err(error),
             _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.ongoing.in_process.place(""), false))),
         }
@@ -287,7 +287,7 @@ impl Cache {
             Ok(_) => Progress::new(),
             Err(error) => Progress::without_key(rules, error.clone()),
         };
-        if let (Err(error), Action::BeginUnshared) = (&key, progress.action()) {
+        if let (Err(error), Action::BeginUnshared) = (&key, &progress.action) {
             self.warn_without_store(error);
         }
         (key.unwrap_or_default(), Entry { name, progress, held: Held::Nothing })
@@ -303,7 +303,7 @@ impl Cache {
     where
         R: Fn(&str, Bytes) -> Result<T, Error>,
     {
-        let outcome = match (entry.progress.into_action(), entry.held) {
+        let outcome = match (entry.progress.action, entry.held) {
             (Action::End(End::Error(error)), _) => return Err(error),
             (Action::End(End::Hit), Held::Cbor(value)) => return (request.read)(entry.name, value).map(Outcome::Hit),
             (Action::End(End::Hit), Held::Delivered) => return Ok(delivered.map_or(Outcome::Busy, Outcome::Hit)),
@@ -406,7 +406,7 @@ impl<'a, 'n> Call<'a, 'n> {
     }
 
     fn next_step(&self) -> Step {
-        let step = |entry: &Entry<'_>| match entry.progress.action() {
+        let step = |entry: &Entry<'_>| match &entry.progress.action {
             Action::End(End::Error(_)) if self.rules.purpose != Purpose::JoinedGet => Step::Fail,
             Action::UseOldCopy { .. } | Action::UseShared(_) | Action::BeginHere { .. } | Action::BeginUnshared => {
                 Step::InProcess
@@ -422,7 +422,7 @@ impl<'a, 'n> Call<'a, 'n> {
     }
 
     fn first_error(&self) -> Result<(), Error> {
-        self.entries.iter().try_for_each(|entry| match entry.progress.action() {
+        self.entries.iter().try_for_each(|entry| match &entry.progress.action {
             Action::End(End::Error(error)) => Err(error.clone()),
             _ => Ok(()),
         })
@@ -457,7 +457,7 @@ impl<'a, 'n> Call<'a, 'n> {
     /// The caller's key, the store's key and the action of the entry at this position.
     fn at(&self, position: usize) -> Option<(&'n str, &'a str, &Action)> {
         let entry = self.entries.get(position)?;
-        Some((entry.name, self.keys.get(position)?, entry.progress.action()))
+        Some((entry.name, self.keys.get(position)?, &entry.progress.action))
     }
 
     fn claimant(&self) -> Claimant<'_> {
@@ -811,7 +811,7 @@ impl<'a, 'n> Call<'a, 'n> {
             };
             self.report(position, event, held);
             // An entry that cannot be read has had its own warning, and the rest of the cache works.
-            let cause = cause.filter(|_| self.entries.get(position).is_some_and(|entry| !entry.progress.has_kept_unreadable()));
+            let cause = cause.filter(|_| self.entries.get(position).is_some_and(|entry| !entry.progress.has_kept_unreadable));
             if let (Some(error), Some((.., Action::BeginHere { .. }))) = (cause, self.at(position)) {
                 cache.warn_without_store(&error);
             }

@@ -10,23 +10,12 @@ use crate::telemetry::recorders::RaisedGauge;
 
 /// A lookup that may wait for the value of another caller.
 pub(super) struct EntryWaiter<'a> {
-    cache: &'a Cache,
+    pub(super) cache: &'a Cache,
     /// The caller's key.
-    name: &'a str,
-    /// The store's key, if the call waits in a flight.
-    flight: Option<&'a str>,
-}
-
-impl<'a> EntryWaiter<'a> {
-    /// A caller that joins a flight, as each miss does. A flight wakes its waiters after some seconds, to check on the one that polls.
-    pub(super) fn in_flight(cache: &'a Cache, name: &'a str, key: &'a str) -> Self {
-        Self { cache, name, flight: Some(key) }
-    }
-
-    /// A caller that waits for a computation in this process.
-    pub(super) fn in_process(cache: &'a Cache, name: &'a str) -> Self {
-        Self { cache, name, flight: None }
-    }
+    pub(super) name: &'a str,
+    /// The store's key, if the call joins a flight, as each miss does. A flight wakes its waiters after some seconds, to check on the
+    /// one that polls. `None`: it waits for a computation in this process.
+    pub(super) flight: Option<&'a str>,
 }
 
 impl Waiter for EntryWaiter<'_> {

@@ -124,9 +124,10 @@ pub(super) enum End {
 /// How far the reading of one entry has come.
 #[derive(Debug)]
 pub(super) struct Progress {
-    action: Action,
+    pub(super) action: Action,
     replacements: u8,
-    has_kept_unreadable: bool,
+    /// Whether the call goes on without the entry, because it can neither read nor replace it.
+    pub(super) has_kept_unreadable: bool,
     /// Whether it has waited for the store after an error.
     has_retried: bool,
 }
@@ -152,19 +153,6 @@ impl Progress {
 
     fn at(action: Action) -> Self {
         Self { action, replacements: 0, has_kept_unreadable: false, has_retried: false }
-    }
-
-    pub(super) fn action(&self) -> &Action {
-        &self.action
-    }
-
-    pub(super) fn into_action(self) -> Action {
-        self.action
-    }
-
-    /// Whether the call goes on without the entry, because it can neither read nor replace it.
-    pub(super) fn has_kept_unreadable(&self) -> bool {
-        self.has_kept_unreadable
     }
 
     /// Whether the call has tried to replace the entry.

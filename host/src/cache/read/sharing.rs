@@ -39,16 +39,13 @@ pub(in crate::cache) struct SharedReads {
 
 #[derive(Default)]
 struct Shard {
-    awaited: AwaitedKey,
+    /// The mark of the key that was requested last. It is only a hint that waiting for other readers may pay.
+    ///
+    /// A mark is the key's hash, with a serial number in place of the byte that chose the shard. So a reply clears only the mark of its
+    /// own request, and the key stays marked while a later request is under way.
+    awaited: AtomicU64,
     unsent: Mutex<Vec<Arc<SharedRead>>>,
 }
-
-/// The key that was requested last. It is only a hint that waiting for other readers may pay.
-///
-/// A mark is the key's hash, with a serial number in place of the byte that chose the shard. So a reply clears only the mark of its
-/// own request, and the key stays marked while a later request is under way.
-#[derive(Default)]
-struct AwaitedKey(AtomicU64);
 
 struct SharedRead {
     /// The leader's handle.
@@ -87,10 +84,10 @@ impl Cache {
     ) -> (Event, Option<Result<Bytes, Error>>) {
         let (shard, hash) = self.inner.ongoing.reads.shard_of(key);
         let (mut leader, mut followed) = (None, None);
-        if shard.awaited.is(hash) && Handle::try_current().is_ok() {
+        if shard.is_marked(hash) && Handle::try_current().is_ok() {
             match shard.join(self, key) {
                 Role::Leader(own) => {
-                    shard.awaited.mark(hash);
+                    shard.mark(hash);
                     yield_now().await;
                     shard.close(&leader.insert(own).read);
                 }
@@ -108,7 +105,7 @@ impl Cache {
                 let polled = fetch.as_mut().poll(cx);
                 // A store in memory answers at once, so its readers never wait for each other.
                 if polled.is_pending() {
-                    mark.get_or_insert_with(|| shard.awaited.mark(hash));
+                    mark.get_or_insert_with(|| shard.mark(hash));
                 }
                 polled
             })
@@ -117,7 +114,7 @@ impl Cache {
             if let Some(mark) = mark
                 && !leader.as_ref().is_some_and(Leader::has_followers)
             {
-                shard.awaited.clear(mark);
+                shard.clear_mark(mark);
             }
             (fetched, None)
         };
@@ -177,7 +174,7 @@ impl SharedReads {
     /// Whether a read of this key is probably under way.
     pub(super) fn is_awaited(&self, key: &str) -> bool {
         let (shard, hash) = self.shard_of(key);
-        shard.awaited.is(hash)
+        shard.is_marked(hash)
     }
 
     #[cfg(test)]
@@ -186,25 +183,23 @@ impl SharedReads {
     }
 }
 
-impl AwaitedKey {
+impl Shard {
     const SERIAL: u64 = 0xff;
 
-    fn is(&self, hash: u64) -> bool {
-        self.0.load(Relaxed) & !Self::SERIAL == hash & !Self::SERIAL
+    fn is_marked(&self, hash: u64) -> bool {
+        self.awaited.load(Relaxed) & !Self::SERIAL == hash & !Self::SERIAL
     }
 
     fn mark(&self, hash: u64) -> u64 {
-        let mark = hash & !Self::SERIAL | self.0.load(Relaxed).wrapping_add(1) & Self::SERIAL;
-        self.0.store(mark, Relaxed);
+        let mark = hash & !Self::SERIAL | self.awaited.load(Relaxed).wrapping_add(1) & Self::SERIAL;
+        self.awaited.store(mark, Relaxed);
         mark
     }
 
-    fn clear(&self, mark: u64) {
-        _ = self.0.compare_exchange(mark, 0, Relaxed, Relaxed);
+    fn clear_mark(&self, mark: u64) {
+        _ = self.awaited.compare_exchange(mark, 0, Relaxed, Relaxed);
     }
-}
 
-impl Shard {
     fn join(&self, cache: &Cache, key: &str) -> Role<'_> {
         let mut unsent = lock(&self.unsent);
         if let Some(read) = unsent.iter().find(|read| read.key == key && read.cache.reads_like(cache)) {

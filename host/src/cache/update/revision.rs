@@ -11,7 +11,7 @@ use super::counter;
 use super::turns::KeyTurn;
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::budget::read_memory::Reservation;
-use crate::cache::freshness::EntryLifetime;
+use crate::cache::freshness::{EntryLifetime, is_stale};
 use crate::cache::metrics::Operation;
 use crate::cache::tags::{TAG_LEASE, TagPreconditions};
 use crate::cache::{Cache, Key};
@@ -115,8 +115,7 @@ impl Revision {
     /// Has a stale value count as missing, unless it was computed. A counter or a marker that began with a `set` then ends on time too.
     pub(super) fn forget_expired(&mut self) {
         let now = self.cache.inner.store.now();
-        let is_stale = |header: EntryHeader| header.is_leased() || header.expires.is_some_and(|expires| expires <= now);
-        if self.header().is_some_and(|header| header.took == 0 && is_stale(header)) {
+        if self.header().is_some_and(|header| header.took == 0 && is_stale(header, now)) {
             (self.seen.has_value, self.seen.count) = (false, Some(0));
         }
     }

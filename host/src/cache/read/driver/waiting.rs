@@ -36,7 +36,7 @@ impl Call<'_, '_> {
         self.reserved = Reservation::of(self.memory);
         let began = Instant::now();
         self.waits_since.get_or_insert(began);
-        if self.entries.iter().any(|entry| matches!(entry.progress.action(), Action::WaitHere)) {
+        if self.entries.iter().any(|entry| matches!(entry.progress.action, Action::WaitHere)) {
             self.wait_in_process(began).await
         } else {
             self.wait_in_store(began, deadline).await;
@@ -55,7 +55,7 @@ impl Call<'_, '_> {
                 outcome = tokio::select! {
                     biased;
                     closed = cache.inner.store.closed() => return Err(closed),
-                    outcome = watch(EntryWaiter::in_process(cache, name), began, running) => outcome,
+                    outcome = watch(EntryWaiter { cache, name, flight: None }, began, running) => outcome,
                     stand_in = self.overdue(key) => {
                         self.stand_in(position, stand_in);
                         break;
@@ -133,7 +133,7 @@ impl Call<'_, '_> {
         let wait = pin!(self.claimant().wait(key, caller, until, deadline.is_some(), expected));
         tokio::select! {
             biased;
-            reply = watch(EntryWaiter::in_flight(self.cache, name, key), began, wait) => Waited::Ended(reply),
+            reply = watch(EntryWaiter { cache: self.cache, name, flight: Some(key) }, began, wait) => Waited::Ended(reply),
             place = self.overdue(key) => Waited::Overdue(place),
         }
     }
@@ -199,7 +199,7 @@ impl Call<'_, '_> {
         let (in_process, keys) = (&self.cache.inner.ongoing.in_process, self.keys);
         let is_new = !self.entries.iter().any(|entry| matches!(entry.held, Held::Lease(_) | Held::Vacancy(_)));
         let is_taken = |key: &String| in_process.is_claim_taken_in_turns(key, is_new);
-        let is_open = |entry: &Entry<'_>| matches!(entry.progress.action(), Action::ClaimMissing | Action::Wait(_));
+        let is_open = |entry: &Entry<'_>| matches!(entry.progress.action, Action::ClaimMissing | Action::Wait(_));
         if self.entries.iter().zip(keys).any(|(entry, key)| is_open(entry) && is_taken(key)) {
             for position in self.positions(|action| matches!(action, Action::ClaimMissing)) {
                 if is_new || keys.get(position).is_some_and(is_taken) {

@@ -81,9 +81,9 @@ fn any_rules() -> impl Strategy<Value = Rules> {
 fn steps(rules: Rules, events: Vec<Event>) -> Vec<(Action, Event, Action)> {
     let mut progress = Progress::new();
     let step = |event: Event| {
-        let before = progress.action().clone();
+        let before = progress.action.clone();
         progress.step(rules, KEY, event.clone());
-        (before, event, progress.action().clone())
+        (before, event, progress.action.clone())
     };
     events.into_iter().map(step).collect()
 }
@@ -123,11 +123,11 @@ proptest! {
             let mut progress = Progress::new();
             events[..count].iter().for_each(|event| progress.step(rules, KEY, event.clone()));
             for _ in 0..4 {
-                if let Some(answer) = healthy_answer(progress.action(), stored.as_ref()) {
+                if let Some(answer) = healthy_answer(&progress.action, stored.as_ref()) {
                     progress.step(rules, KEY, answer);
                 }
             }
-            prop_assert!(matches!(progress.action(), Action::End(_)), "{:?}", progress);
+            prop_assert!(matches!(progress.action, Action::End(_)), "{:?}", progress);
         }
     }
 
@@ -208,5 +208,5 @@ fn error_after_a_wait_that_ended_early_begins_another_wait() {
     for event in [Event::Failed(away()), Event::Missing, Event::Changed, Event::Failed(away()), Event::Missing] {
         progress.step(rules, KEY, event);
     }
-    assert_eq!(progress.action(), &Action::Wait(Expected::Anything));
+    assert_eq!(progress.action, Action::Wait(Expected::Anything));
 }
