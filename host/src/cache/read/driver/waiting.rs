@@ -23,8 +23,8 @@ use crate::telemetry::long_wait::watch;
 const SIBLING_TIME: Duration = Duration::from_millis(50);
 
 /// How the wait for one entry has ended.
-enum Waited<T> {
-    Ended(T),
+enum Waited {
+    Ended(Result<(ClaimReply, bool), Error>),
     /// `max_wait` is over, and the call is to compute the value.
     Overdue(Place),
 }
@@ -119,12 +119,7 @@ impl Call<'_, '_> {
     }
 
     /// Waits in the flight of one entry.
-    async fn wait_for(
-        &self,
-        position: usize,
-        began: Instant,
-        deadline: Option<Instant>,
-    ) -> Waited<Result<(ClaimReply, bool), Error>> {
+    async fn wait_for(&self, position: usize, began: Instant, deadline: Option<Instant>) -> Waited {
         let Some((name, key, &Action::Wait(expected))) = self.at(position) else {
             return Waited::Ended(Ok((ClaimReply::Busy(Duration::ZERO), false)));
         };
