@@ -17,8 +17,8 @@ pub(super) struct FreshnessRules {
     herd: Option<HerdRules>,
     /// The most by which an entry expires early, in percent.
     jitter: u8,
-    /// How long a failed computation is not repeated.
-    cache_failures: Option<Millis>,
+    /// How long a failed computation is not repeated, and its text is stored.
+    pub(super) cache_failures: Option<Millis>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,11 +118,6 @@ impl FreshnessRules {
         self.cache_failures.or_else(|| self.serves_stale_on_error().then(|| self.lease()))
     }
 
-    /// How long the text of a failure is stored.
-    pub(super) fn cache_failures(&self) -> Option<Millis> {
-        self.cache_failures
-    }
-
     pub(super) fn without_herd(self) -> Self {
         Self { herd: None, ..self }
     }
@@ -174,6 +169,11 @@ pub(super) fn freshness_at(stored: &[u8], now: u64, early: impl FnOnce(u32) -> u
             if due { Freshness::Due { early } } else { Freshness::Fresh }
         }
     }
+}
+
+/// Whether a value is being computed again, or has expired at `now`.
+pub(super) fn is_stale(header: EntryHeader, now: u64) -> bool {
+    header.is_leased() || header.expires.is_some_and(|expires| expires <= now)
 }
 
 /// For how long what was read at `now` can be served without asking the store again; `None`: not at all. `early` as for

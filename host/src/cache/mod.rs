@@ -49,8 +49,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use self::budget::metered_store::MeteredStore;
 use self::budget::read_memory::{ReadMemory, TenantReadMemory};
@@ -76,7 +78,7 @@ use crate::account::Account;
 use crate::error::{Error, Limit, StageKind, limited};
 use crate::names::{Prefix, entry_prefix};
 use crate::spans::{self, step_span};
-use crate::stage::Stages;
+use crate::stage::{Stages, one_build};
 use crate::store::Store;
 
 #[cfg(any(test, feature = "component"))]
@@ -137,8 +139,8 @@ pub use key::{Content, Key};
 pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
 pub use rate_limiter::RateLimiter;
 pub use read::lookup::Found;
+pub(crate) use settings::UPDATE_TIMEOUT;
 pub use settings::{CacheSettings, Pinned};
-pub(crate) use settings::{Defaults, UPDATE_TIMEOUT};
 
 pub use crate::envelope::KeyId;
 #[doc(inline)]
@@ -150,7 +152,7 @@ pub use crate::stage::StageChoice;
 pub use crate::store::Ttl;
 
 /// The caches of one store. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Caches {
     store: MeteredStore,
     prefix: Prefix,
@@ -164,8 +166,9 @@ pub struct Caches {
     further_reads: Arc<[(StageKind, StageChoice)]>,
     /// For the reads of all guests of the tenant together.
     tenant_memory: Option<Arc<TenantReadMemory>>,
-    named_keys: NamedKeys,
-    pub(crate) defaults: Arc<Defaults>,
+    named_keys: Arc<NamedKeys>,
+    /// The platform's settings for all caches.
+    defaults: Arc<CacheSettings>,
     /// By the names of caches.
     settings: Arc<BTreeMap<String, CacheSettings>>,
     metrics: metrics::ByName,
@@ -210,7 +213,7 @@ struct Inner {
 }
 
 /// The work that all handles of one store have under way. It is behind one pointer, because each new instance of a guest clones it.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Ongoing {
     claims: Arc<ClaimOwner>,
     in_process: InProcess,
@@ -246,7 +249,7 @@ impl Caches {
             stage_set: 0,
             further_reads: Arc::default(),
             tenant_memory: None,
-            named_keys: NamedKeys::default(),
+            named_keys: Arc::default(),
             defaults: Arc::default(),
             settings: Arc::default(),
             metrics,
@@ -275,8 +278,8 @@ impl Caches {
         };
         // A name can mean another stage now, so copies that were decoded by the former one must not be served, and the names that it gave
         // to keys no longer count.
-        let near = NearCaches::new(self.defaults.near_limits).following(&self.store.deletions);
-        Self { stages, near, named_keys: NamedKeys::default(), ..self.clone() }
+        let near = NearCaches::new(self.near.limits).following(&self.store.deletions);
+        Self { stages, near, named_keys: Arc::default(), ..self.clone() }
     }
 
     /// The same caches for one of several tenants who do not trust each other, such as guests. A stage that is a component gets
@@ -313,7 +316,7 @@ impl Caches {
     /// Whether metrics name this cache.
     #[cfg(feature = "http-cache")]
     pub(crate) fn is_in_metrics(&self, name: &str) -> bool {
-        self.metrics.has(name)
+        self.metrics.named.contains_key(name)
     }
 
     /// The compressor that the platform means for an HTTP cache or a bucket, which have none by default: one that is chosen for this
@@ -334,11 +337,7 @@ impl Caches {
         let layout = policy.named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
         let mut settings = policy.resolve(own)?;
-        let serializer = policy.rewritten_to(StageKind::Serializer, &settings);
-        settings.reads_serializers.extend(serializer.filter(|stage| self.stages.serializer(stage).is_ok()));
-        let compressor = policy.rewritten_to(StageKind::Compressor, &settings);
-        settings.reads_compressors.extend(compressor.filter(|stage| self.stages.compressor(stage).is_ok()));
-        policy.add_reads(&self.further_reads, own, &mut settings);
+        policy.add_reads(&self.stages, &self.further_reads, own, &mut settings);
         let (identity, serializer) = (self.stages.identity(&settings.identity)?, self.stages.serializer(&settings.serializer)?);
         let compressor = self.stages.compressor(&settings.compressor)?;
         let pipeline = Pipeline {
@@ -351,7 +350,7 @@ impl Caches {
             formats: Formats::new(&self.stages, settings.bare, &settings.reads_serializers, &settings.reads_compressors)?,
             stages: self.stages.clone(),
             stage_set: self.stage_set,
-            named_keys: self.named_keys.of_stage_set(self.stage_set),
+            named_keys: Arc::clone(&self.named_keys),
             limits: settings.limits,
             key_prefix,
             key_suffix: version::key_suffix(settings.version)?,
@@ -456,13 +455,16 @@ impl Cache {
         self.inner.store.account()?.label()
     }
 
-    /// [`Metrics::timed`] in a span.
+    /// Runs a call in a span and with one build of each stage, and records its duration and its error. Not an async function, because
+    /// that would reserve room for the call twice: as an argument, and where it is awaited.
     fn timed<'a, T>(
         &'a self,
         operation: Operation,
         call: impl Future<Output = Result<T, Error>> + 'a,
     ) -> impl Future<Output = Result<T, Error>> + 'a {
-        spans::in_span(self.span(operation), self.inner.metrics.timed(operation, call))
+        let (span, began, metrics) = (self.span(operation), Instant::now(), &*self.inner.metrics);
+        let call = one_build(call).inspect(move |outcome| metrics.record(operation, began.elapsed(), outcome.as_ref().err()));
+        spans::in_span(span, call)
     }
 
     fn span(&self, operation: Operation) -> tracing::Span {
@@ -503,14 +505,6 @@ impl Cache {
         }
     }
 
-    async fn stored_keys<'k>(&self, keys: impl Iterator<Item = KeyParts<'k>>) -> Result<Vec<String>, Error> {
-        let mut stored = Vec::with_capacity(keys.size_hint().0);
-        for key in keys {
-            stored.push(self.stored_key(key).await?);
-        }
-        Ok(stored)
-    }
-
     /// Checks a caller's content, which can be any bytes.
     fn parse_content(&self, content: Option<&[u8]>) -> Result<Option<Content>, Error> {
         let Some(content) = content else { return Ok(None) };
@@ -535,6 +529,19 @@ impl Cache {
     fn add_size(&self, total: &mut usize, value: &Bytes) -> Result<(), Limit> {
         *total = total.saturating_add(value.len());
         check_size(limited::BATCH_BYTES, *total, self.inner.pipeline.limits.batch_bytes)
+    }
+}
+
+impl fmt::Debug for Caches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Caches")
+            .field("store", &self.store.free)
+            .field("prefix", &self.prefix)
+            .field("stages", &self.stages)
+            .field("tenant", &self.tenant)
+            .field("defaults", &self.defaults)
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
     }
 }
 

@@ -177,7 +177,7 @@ impl Cache {
             return true;
         }
         let is_value = |answer: &Answer<'_>| !matches!(answer.payload, Payload::Failure(..));
-        let _invalidation = answers.iter().any(is_value).then(|| self.invalidate_local(&requests));
+        let _invalidation = answers.iter().any(is_value).then(|| self.invalidate_local(&requests, |fill| &fill.entry.key));
         let mut outcomes = Vec::new();
         let fill = async {
             outcomes = self.inner.store.fill(&requests).await;
@@ -237,7 +237,7 @@ impl Cache {
             AnsweredClaim::OfGet(pending) => self.inner.pending_claims.remove(answer.key, pending.claim),
             AnsweredClaim::None => return,
         }
-        self.inner.metrics.filled(is_stored);
+        self.inner.metrics.fills[usize::from(is_stored)].count(1);
     }
 }
 

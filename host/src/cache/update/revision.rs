@@ -11,14 +11,13 @@ use super::counter;
 use super::turns::KeyTurn;
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::budget::read_memory::Reservation;
-use crate::cache::freshness::EntryLifetime;
+use crate::cache::freshness::{EntryLifetime, is_stale};
 use crate::cache::metrics::Operation;
-use crate::cache::pipeline::Timestamps;
 use crate::cache::tags::{TAG_LEASE, TagPreconditions};
 use crate::cache::{Cache, Key};
 use crate::cbor::ValueFormat;
 use crate::clock::{MAX_TIME, Millis, after};
-use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
+use crate::envelope::{DEFAULT_EXPIRY, EntryHeader, EntryOrigin, Envelope, Tag, has_no_value, is_tagged, tags};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::lock::LockHolder;
 use crate::store::{Counter, IncrementRequest, LockKeys, Replacement, Reply, SwapRequest, Token, Ttl};
@@ -116,8 +115,7 @@ impl Revision {
     /// Has a stale value count as missing, unless it was computed. A counter or a marker that began with a `set` then ends on time too.
     pub(super) fn forget_expired(&mut self) {
         let now = self.cache.inner.store.now();
-        let is_stale = |header: EntryHeader| header.is_leased() || header.expires.is_some_and(|expires| expires <= now);
-        if self.header().is_some_and(|header| header.took == 0 && is_stale(header)) {
+        if self.header().is_some_and(|header| header.took == 0 && is_stale(header, now)) {
             (self.seen.has_value, self.seen.count) = (false, Some(0));
         }
     }
@@ -148,7 +146,7 @@ impl Revision {
             // Before the read, the answer would prove nothing: the value could already be that of the next holder.
             check_held(guard.filter(|_| hold.is_none())).await?;
             let commit = async {
-                if let Some(done) = self.attempt_under(hold, change, expire, tags).await? {
+                if let Some(done) = self.attempt(hold, change, expire, tags).await? {
                     return Ok(done);
                 }
                 // The swap does not say which of its conditions has failed.
@@ -171,7 +169,7 @@ impl Revision {
             self.turn.iter().for_each(KeyTurn::finish);
             return Ok(Some(sum));
         }
-        let done = self.attempt(CborChange::Increment(by), expire, &self.cache.tags).await?;
+        let done = self.attempt(None, CborChange::Increment(by), expire, &self.cache.tags).await?;
         Ok(if let Some(Committed::Sum(sum)) = done { Some(sum) } else { None })
     }
 
@@ -192,18 +190,8 @@ impl Revision {
         Ok(sum.inspect(|_| cache.inner.metrics.written(1, stored.len())))
     }
 
-    /// `None` for a conflict.
+    /// `None` for a conflict. A new value also needs the `hold`.
     pub(super) fn attempt(
-        &self,
-        change: CborChange,
-        expire: Option<Duration>,
-        tags: &[String],
-    ) -> impl Future<Output = Result<Option<Committed>, Error>> {
-        self.attempt_under(None, change, expire, tags)
-    }
-
-    /// The same, where a new value also needs this hold.
-    fn attempt_under(
         &self,
         hold: Option<Hold<'_>>,
         change: CborChange,
@@ -230,7 +218,8 @@ impl Revision {
         let lifetime = if has_stale_period { rules.full_lifetime(expire) } else { rules.exact_lifetime(expire) }?;
         let (value, restarts, done) = match change {
             CborChange::Delete if seen.stored.is_some() => {
-                return Ok(cache.swap(key, seen.stored.as_ref(), Replacement::Nothing).await?.then_some(Committed::Done));
+                let is_deleted = cache.swap(&cache.inner.store, key, seen.stored.as_ref(), Replacement::Nothing, None).await?;
+                return Ok(is_deleted.then_some(Committed::Done));
             }
             CborChange::Touch if seen.has_value && lifetime.kept.is_some() => (None, true, Committed::Done),
             CborChange::Keep | CborChange::Delete | CborChange::Touch => return Ok(Some(Committed::Done)),
@@ -253,7 +242,7 @@ impl Revision {
             None => Replacement::SameExpiry(&bytes),
         };
         let prepaid = self.is_prepaid.then(|| cache.inner.store.prepaid());
-        if !cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new, hold).await? {
+        if !cache.swap(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new, hold).await? {
             return Ok(None);
         }
         // The update has happened, so this is not its error.
@@ -338,7 +327,7 @@ impl Revision {
 
     /// Follows a conflict.
     pub(super) async fn read_again(&mut self) -> Result<Option<Bytes>, Error> {
-        self.cache.inner.metrics.conflict();
+        self.cache.inner.metrics.conflicts.count(1);
         (self.conflicts, self.is_prepaid) = (self.conflicts.saturating_add(1), false);
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -380,11 +369,7 @@ impl Cache {
     }
 
     /// Replaces an entry if it is still the one in `seen`, and returns whether it did. `key` is the store's.
-    pub(in crate::cache) async fn swap(&self, key: &str, seen: Option<&Bytes>, new: Replacement<'_>) -> Result<bool, Error> {
-        self.swap_at(&self.inner.store, key, seen, new, None).await
-    }
-
-    async fn swap_at(
+    pub(in crate::cache) async fn swap(
         &self,
         store: &MeteredStore,
         key: &str,
@@ -395,7 +380,7 @@ impl Cache {
         let (request, metrics) =
             (SwapRequest { key, seen, is_exact: !self.has_envelope(), new, if_held: hold }, &self.inner.metrics);
         self.count_bytes(std::iter::once(request.written_bytes()))?;
-        let _invalidation = self.invalidate_local(std::slice::from_ref(&request));
+        let _invalidation = self.invalidate_local(std::slice::from_ref(&key), |key| key);
         let answer_claim = self.claim_answer(key);
         if !store.swap(std::slice::from_ref(&request)).await?.is_empty() {
             return Ok(false);
@@ -419,8 +404,8 @@ fn keeps_tags(names: &[String], known: &[Tag]) -> bool {
     names.is_empty() || names.iter().eq(known.iter().map(|tag| &tag.name))
 }
 
-/// The times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.
-fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Timestamps {
+/// An envelope with the times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.
+fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Envelope {
     let header = EntryHeader::read(stored);
     let expires = match (lifetime, header) {
         // The store replaces this by a time of its own clock.
@@ -431,7 +416,7 @@ fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Times
     };
     // An entry must never get its former bytes back, or a late swap would succeed.
     let created = EntryOrigin::at(stored).map_or(now, |former| now.max(former.created.saturating_add(1)));
-    Timestamps { created, expires, took: header.map_or(0, |header| header.took) }
+    Envelope { created, expires, took: header.map_or(0, |header| header.took), ..Envelope::default() }
 }
 
 pub(super) fn contended(cache: &Cache, key: &str) -> Error {

@@ -13,7 +13,6 @@ use crate::cache::budget::read_memory::Reservation;
 use crate::cache::claim::ask::ClaimReply;
 use crate::cache::claim::in_process::Place;
 use crate::cache::claim::record::{ComputeOutcome, News};
-use crate::cache::metrics::WaitOutcome;
 use crate::cache::read::long_wait::EntryWaiter;
 use crate::cache::read::rules::{Action, Event};
 use crate::clock::{MAX_TIME, Wait, after};
@@ -24,8 +23,8 @@ use crate::telemetry::long_wait::watch;
 const SIBLING_TIME: Duration = Duration::from_millis(50);
 
 /// How the wait for one entry has ended.
-enum Waited<T> {
-    Ended(T),
+enum Waited {
+    Ended(Result<(ClaimReply, bool), Error>),
     /// `max_wait` is over, and the call is to compute the value.
     Overdue(Place),
 }
@@ -37,7 +36,7 @@ impl Call<'_, '_> {
         self.reserved = Reservation::of(self.memory);
         let began = Instant::now();
         self.waits_since.get_or_insert(began);
-        if self.entries.iter().any(|entry| matches!(entry.progress.action(), Action::WaitHere)) {
+        if self.entries.iter().any(|entry| matches!(entry.progress.action, Action::WaitHere)) {
             self.wait_in_process(began).await
         } else {
             self.wait_in_store(began, deadline).await;
@@ -56,7 +55,7 @@ impl Call<'_, '_> {
                 outcome = tokio::select! {
                     biased;
                     closed = cache.inner.store.closed() => return Err(closed),
-                    outcome = watch(EntryWaiter::in_process(cache, name), began, running) => outcome,
+                    outcome = watch(EntryWaiter { cache, name, flight: None }, began, running) => outcome,
                     stand_in = self.overdue(key) => {
                         self.stand_in(position, stand_in);
                         break;
@@ -64,7 +63,7 @@ impl Call<'_, '_> {
                 };
             }
             if matches!(outcome, Some(ComputeOutcome::Value(_))) {
-                cache.inner.metrics.computed_without_store();
+                cache.inner.metrics.outage_computes.count(1);
             }
             self.report(position, outcome.map_or(Event::Changed, Event::Shared), Held::Nothing);
         }
@@ -80,7 +79,13 @@ impl Call<'_, '_> {
         }
         match self.wait_for(chosen, began, deadline).await {
             Waited::Ended(Ok((outcome, is_retry))) => {
-                cache.inner.metrics.waited(began.elapsed(), wait_outcome(&outcome));
+                let [filled, vacant, busy] = &cache.inner.metrics.waits;
+                let waits = match outcome {
+                    ClaimReply::Hit(_) | ClaimReply::Shared(_) | ClaimReply::TooLarge => filled,
+                    ClaimReply::Claimed(_) => vacant,
+                    ClaimReply::Busy(_) => busy,
+                };
+                waits.record(began.elapsed());
                 self.rules.is_retry = is_retry;
                 let (event, held) = match outcome {
                     // The read of the entry waits until there is memory for it.
@@ -90,7 +95,7 @@ impl Call<'_, '_> {
                         (Event::Changed, Held::Nothing)
                     }
                     ClaimReply::Shared(ComputeOutcome::Value(value)) => {
-                        cache.inner.metrics.miss();
+                        cache.inner.metrics.misses.count(1);
                         wait_for_siblings(&listeners, deadline).await;
                         // Each guest gets a copy of its own.
                         self.reserved.reserve(value.len()).await;
@@ -114,12 +119,7 @@ impl Call<'_, '_> {
     }
 
     /// Waits in the flight of one entry.
-    async fn wait_for(
-        &self,
-        position: usize,
-        began: Instant,
-        deadline: Option<Instant>,
-    ) -> Waited<Result<(ClaimReply, bool), Error>> {
+    async fn wait_for(&self, position: usize, began: Instant, deadline: Option<Instant>) -> Waited {
         let Some((name, key, &Action::Wait(expected))) = self.at(position) else {
             return Waited::Ended(Ok((ClaimReply::Busy(Duration::ZERO), false)));
         };
@@ -128,7 +128,7 @@ impl Call<'_, '_> {
         let wait = pin!(self.claimant().wait(key, caller, until, deadline.is_some(), expected));
         tokio::select! {
             biased;
-            reply = watch(EntryWaiter::in_flight(self.cache, name, key), began, wait) => Waited::Ended(reply),
+            reply = watch(EntryWaiter { cache: self.cache, name, flight: Some(key) }, began, wait) => Waited::Ended(reply),
             place = self.overdue(key) => Waited::Overdue(place),
         }
     }
@@ -154,7 +154,7 @@ impl Call<'_, '_> {
 
     fn stand_in(&mut self, position: usize, place: Place) {
         self.at(position).inspect(|(name, ..)| self.cache.count_overdue(name));
-        self.cache.inner.metrics.miss();
+        self.cache.inner.metrics.misses.count(1);
         self.is_overdue = true;
         let mut vacancy = Vacancy::without_claim(self.cache.clone(), place, true);
         vacancy.is_stand_in = true;
@@ -194,7 +194,7 @@ impl Call<'_, '_> {
         let (in_process, keys) = (&self.cache.inner.ongoing.in_process, self.keys);
         let is_new = !self.entries.iter().any(|entry| matches!(entry.held, Held::Lease(_) | Held::Vacancy(_)));
         let is_taken = |key: &String| in_process.is_claim_taken_in_turns(key, is_new);
-        let is_open = |entry: &Entry<'_>| matches!(entry.progress.action(), Action::ClaimMissing | Action::Wait(_));
+        let is_open = |entry: &Entry<'_>| matches!(entry.progress.action, Action::ClaimMissing | Action::Wait(_));
         if self.entries.iter().zip(keys).any(|(entry, key)| is_open(entry) && is_taken(key)) {
             for position in self.positions(|action| matches!(action, Action::ClaimMissing)) {
                 if is_new || keys.get(position).is_some_and(is_taken) {
@@ -222,12 +222,4 @@ async fn wait_for_siblings(listeners: &[(usize, Place)], deadline: Option<Instan
 /// only, in whichever order they end. Calls with the same keys choose the same entry, so one of them gets all claims.
 fn awaited_position(keys: &[String]) -> usize {
     keys.iter().enumerate().min_by_key(|(_, key)| crc32fast::hash(key.as_bytes())).map_or(0, |(position, _)| position)
-}
-
-fn wait_outcome(outcome: &ClaimReply) -> WaitOutcome {
-    match outcome {
-        ClaimReply::Hit(_) | ClaimReply::Shared(_) | ClaimReply::TooLarge => WaitOutcome::Filled,
-        ClaimReply::Claimed(_) => WaitOutcome::Vacant,
-        ClaimReply::Busy(_) => WaitOutcome::Busy,
-    }
 }
