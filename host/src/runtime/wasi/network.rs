@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -24,6 +24,7 @@ use crate::runtime::allowed_host::{AllowedHost, Host};
 use crate::runtime::instance::state;
 use crate::runtime::policy::GuestPolicy;
 use crate::runtime::tenant::LivePolicy;
+use crate::util::lock;
 
 /// The most lookups that one guest can have under way. Each of them occupies a thread.
 const LOOKUPS: usize = 8;
@@ -120,12 +121,12 @@ impl Sockets {
 
     /// See [`Reached::withdrawn`].
     pub(crate) fn withdrawn(&self, policy: &GuestPolicy) -> Option<String> {
-        self.reached.lock().unwrap_or_else(PoisonError::into_inner).withdrawn(policy)
+        lock(&self.reached).withdrawn(policy)
     }
 
     fn with<R>(&self, decide: impl FnOnce(&mut Reached, &GuestPolicy) -> R) -> R {
         // The policy is read under the lock. So the check after a change sees every connection that the former policy allowed.
-        let mut reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reached = lock(&self.reached);
         decide(&mut reached, &self.policy.current())
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use crate::runtime::instance::state::Outputs;
+use crate::util::lock;
 
 /// Counts what a run prints. Clones share the count.
 #[derive(Debug, Clone)]
@@ -66,12 +67,12 @@ impl OutputQuota {
 
     /// Forgets the standard error of earlier calls.
     pub(crate) fn begin_call(&self) {
-        self.printed().tail.clear();
+        lock(&self.0).tail.clear();
     }
 
     /// Begins to count again, for a new run. False if the last one was over its quota.
     pub(crate) fn reset(&self) -> bool {
-        let mut printed = self.printed();
+        let mut printed = lock(&self.0);
         printed.today = 0;
         printed.tail.clear();
         !printed.exceeded
@@ -79,13 +80,13 @@ impl OutputQuota {
 
     /// Allows this many bytes from now on, whatever was printed before.
     pub(crate) fn renew(&self, max: u64) {
-        let mut printed = self.printed();
+        let mut printed = lock(&self.0);
         (printed.max, printed.today, printed.exceeded) = (max, 0, false);
     }
 
     /// The end of the standard error of the present call, as one line for a log.
     pub(crate) fn last_errors(&self) -> String {
-        let tail = Vec::from(self.printed().tail.clone());
+        let tail = Vec::from(lock(&self.0).tail.clone());
         let (text, is_cut) = (String::from_utf8_lossy(&tail), tail.len() == TAIL);
         // The cut can be inside a character.
         let text = text.trim_start_matches(|c| is_cut && c == char::REPLACEMENT_CHARACTER);
@@ -97,12 +98,12 @@ impl OutputQuota {
 
     /// Whether the guest wrote anything to its standard error.
     pub(crate) fn has_errors(&self) -> bool {
-        self.printed().errors
+        lock(&self.0).errors
     }
 
     /// Why the run is over its quota, if it is.
     pub(crate) fn exceeded(&self) -> Option<String> {
-        let printed = self.printed();
+        let printed = lock(&self.0);
         printed.exceeded.then(|| format!("it is over the {} bytes that one run may print within a day (`output`)", printed.max))
     }
 
@@ -110,12 +111,8 @@ impl OutputQuota {
         Counted { stream, quota: self.clone(), kind }
     }
 
-    fn printed(&self) -> MutexGuard<'_, Printed> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn add(&self, bytes: &[u8], kind: Kind) -> io::Result<()> {
-        let mut printed = self.printed();
+        let mut printed = lock(&self.0);
         if kind != Kind::Stdout {
             let end = bytes.rchunks(TAIL).next().unwrap_or_default();
             let excess = (printed.tail.len() + end.len()).saturating_sub(TAIL);

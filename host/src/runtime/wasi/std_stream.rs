@@ -5,25 +5,17 @@
 //! process. One thread for both streams keeps their lines in the order in which they were printed.
 
 use std::io::{self, Write};
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock, Mutex, mpsc};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
-use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
-use super::output::lines::Lines;
 use crate::util::lock;
 
-/// The most bytes that a guest can write in one call.
-pub(crate) const CHUNK: usize = 64 << 10;
-
 /// From this many unwritten bytes on, the guest has to wait.
-const BUFFER: usize = 256 << 10;
+pub(super) const BUFFER: usize = 256 << 10;
 
 /// From this many bytes in the backlog on, all guests have to wait.
 const MAX_BACKLOG: u64 = 16 << 20;
@@ -59,7 +51,7 @@ impl Backlog {
         }
     }
 
-    fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         self.added.load(SeqCst).saturating_sub(self.removed.load(SeqCst)) < MAX_BACKLOG
     }
 
@@ -81,7 +73,7 @@ pub(crate) enum StdStream {
 }
 
 impl StdStream {
-    pub(crate) fn is_terminal(self) -> bool {
+    pub(super) fn is_terminal(self) -> bool {
         match self {
             Self::Stdout => io::IsTerminal::is_terminal(&io::stdout()),
             Self::Stderr => io::IsTerminal::is_terminal(&io::stderr()),
@@ -89,26 +81,19 @@ impl StdStream {
     }
 
     fn write_all(self, bytes: &[u8]) -> io::Result<()> {
-        fn write_to(mut stream: impl Write, bytes: &[u8]) -> io::Result<()> {
-            stream.write_all(bytes)?;
-            stream.flush()
-        }
-        match self {
-            Self::Stdout => write_to(io::stdout().lock(), bytes),
-            Self::Stderr => write_to(io::stderr().lock(), bytes),
-        }
+        let stream: &mut dyn Write = match self {
+            Self::Stdout => &mut io::stdout().lock(),
+            Self::Stderr => &mut io::stderr().lock(),
+        };
+        stream.write_all(bytes)?;
+        stream.flush()
     }
 }
 
-/// What one guest prints to a standard stream. Clones share the buffer.
-#[derive(Debug, Clone)]
+/// What one guest prints to a standard stream.
+#[derive(Debug)]
 pub(crate) struct StdOutput {
-    stream: StdStream,
-    shared: Arc<Shared>,
-}
-
-#[derive(Debug, Default)]
-struct Shared {
+    pub(super) stream: StdStream,
     state: Mutex<State>,
     /// Notified after each write.
     progress: Notify,
@@ -124,7 +109,7 @@ struct State {
 
 /// What a caller waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Until {
+pub(super) enum Until {
     /// There is room for more.
     Room,
     /// Everything has been written.
@@ -134,16 +119,13 @@ enum Until {
 }
 
 /// A piece of output on its way to the thread.
-struct Chunk {
-    output: StdOutput,
-    bytes: Bytes,
-}
+type Chunk = (Arc<StdOutput>, Bytes);
 
 /// Starts the thread. The error is that of the system, which has no thread left.
 static THREAD: LazyLock<Result<mpsc::Sender<Chunk>, io::ErrorKind>> = LazyLock::new(|| {
     let (sender, receiver) = mpsc::channel::<Chunk>();
     let write = move || {
-        for Chunk { output, bytes } in receiver {
+        for (output, bytes) in receiver {
             let written = if output.failure().is_none() { output.stream.write_all(&bytes) } else { Ok(()) };
             output.end_write(bytes.len(), written);
         }
@@ -153,58 +135,44 @@ static THREAD: LazyLock<Result<mpsc::Sender<Chunk>, io::ErrorKind>> = LazyLock::
 });
 
 impl StdOutput {
-    pub(crate) fn new(stream: StdStream) -> Self {
-        Self { stream, shared: Arc::default() }
+    pub(super) fn new(stream: StdStream) -> Arc<Self> {
+        Arc::new(Self { stream, state: Mutex::default(), progress: Notify::new() })
     }
 
-    pub(crate) fn is_terminal(&self) -> bool {
-        self.stream.is_terminal()
-    }
-
-    /// Waits until everything has been written.
-    ///
-    /// # Errors
-    /// The first error of a write.
-    pub(crate) async fn written(&self) -> io::Result<()> {
-        self.wait(Until::Written).await
-    }
-
-    /// Waits until a write fails.
-    pub(crate) async fn failed(&self) -> io::ErrorKind {
-        let failed = self.wait(Until::Failed).await;
-        failed.map_or_else(|why| why.kind(), |()| io::ErrorKind::Other)
+    pub(super) fn unwritten(&self) -> usize {
+        lock(&self.state).unwritten
     }
 
     /// The first error of a write.
-    pub(crate) fn failure(&self) -> Option<io::ErrorKind> {
-        lock(&self.shared.state).failed
+    fn failure(&self) -> Option<io::ErrorKind> {
+        lock(&self.state).failed
     }
 
     /// Gives bytes to the thread. Callers should wait for room before.
-    pub(crate) fn send(&self, bytes: Bytes) -> io::Result<()> {
+    pub(super) fn send(self: &Arc<Self>, bytes: Bytes) -> io::Result<()> {
         if bytes.is_empty() || self.failure().is_some() {
             return Ok(());
         }
         let sender = THREAD.as_ref().map_err(|why| io::Error::from(*why))?;
-        lock(&self.shared.state).unwritten += bytes.len();
+        lock(&self.state).unwritten += bytes.len();
         BACKLOG.add(bytes.len());
         // The thread never ends, because the sender is static.
-        sender.send(Chunk { output: self.clone(), bytes }).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        sender.send((Arc::clone(self), bytes)).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
     fn end_write(&self, count: usize, written: io::Result<()>) {
-        let mut state = lock(&self.shared.state);
+        let mut state = lock(&self.state);
         state.unwritten = state.unwritten.saturating_sub(count);
         state.failed = state.failed.or(written.err().map(|why| why.kind()));
         drop(state);
         BACKLOG.remove(count);
-        self.shared.progress.notify_waiters();
+        self.progress.notify_waiters();
     }
 
-    /// A caller that leaves while nobody reads leaves no waker behind.
-    async fn wait(&self, until: Until) -> io::Result<()> {
+    /// An error is the first one of a write. A caller that leaves while nobody reads leaves no waker behind.
+    pub(super) async fn wait(&self, until: Until) -> io::Result<()> {
         loop {
-            let (own, any) = (self.shared.progress.notified(), BACKLOG.progress.notified());
+            let (own, any) = (self.progress.notified(), BACKLOG.progress.notified());
             if !self.is(until)? {
                 own.await;
             } else if until == Until::Room && !BACKLOG.has_room() {
@@ -216,134 +184,14 @@ impl StdOutput {
     }
 
     /// Looks at this output alone, and not at the backlog.
-    fn is(&self, until: Until) -> io::Result<bool> {
-        let state = lock(&self.shared.state);
+    pub(super) fn is(&self, until: Until) -> io::Result<bool> {
+        let state = lock(&self.state);
         match (state.failed, until) {
             (Some(why), _) => Err(why.into()),
             (None, Until::Room) => Ok(state.unwritten < BUFFER),
             (None, Until::Written) => Ok(state.unwritten == 0),
             (None, Until::Failed) => Ok(false),
         }
-    }
-}
-
-type Waiting = Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>;
-
-/// A guest's handle of its output.
-pub(crate) struct StdWriter {
-    output: StdOutput,
-    /// The way to `output`, if that gets whole lines.
-    lines: Option<Arc<Lines>>,
-    waiting: Option<(Until, Waiting)>,
-    /// Whether the guest was told that the stream is ready. That holds even if others have filled the backlog since.
-    has_turn: bool,
-    /// The bytes that the guest was promised for its next write.
-    permit: usize,
-    /// Whether the guest has to wait until everything has been written before it writes again.
-    flushing: bool,
-    /// Whether output that nobody reads any longer is discarded without an error.
-    ignore_closed_pipe: bool,
-}
-
-impl StdWriter {
-    pub(crate) fn new(output: StdOutput, lines: Option<Arc<Lines>>, ignore_closed_pipe: bool) -> Self {
-        Self { output, lines, waiting: None, has_turn: false, permit: 0, flushing: false, ignore_closed_pipe }
-    }
-
-    fn send(&self, bytes: Bytes) -> io::Result<()> {
-        match &self.lines {
-            Some(lines) => lines.write(&bytes),
-            None => self.output.send(bytes),
-        }
-    }
-
-    fn poll(&mut self, cx: &mut Context<'_>, until: Until) -> Poll<io::Result<()>> {
-        let mut waiting: Waiting = match self.waiting.take() {
-            Some((awaited, waiting)) if awaited == until => waiting,
-            _ => {
-                let output = self.output.clone();
-                Box::pin(async move { output.wait(until).await })
-            }
-        };
-        let polled = waiting.as_mut().poll(cx);
-        self.waiting = polled.is_pending().then_some((until, waiting));
-        polled.map(|answer| match answer {
-            Err(why) if self.ignores(why.kind()) => Ok(()),
-            answer => answer,
-        })
-    }
-
-    fn ignores(&self, why: io::ErrorKind) -> bool {
-        self.ignore_closed_pipe && why == io::ErrorKind::BrokenPipe
-    }
-
-    fn awaits(&self) -> Until {
-        if self.flushing { Until::Written } else { Until::Room }
-    }
-}
-
-impl AsyncWrite for StdWriter {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.poll(cx, Until::Room))?;
-        let count = bytes.len().min(CHUNK);
-        let sent = self.send(Bytes::copy_from_slice(bytes.get(..count).unwrap_or(bytes)));
-        Poll::Ready(sent.map(|()| count))
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(cx, Until::Written)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_flush(cx)
-    }
-}
-
-impl OutputStream for StdWriter {
-    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
-        // A guest that asks several handles for room before it writes to them gets more than there is, but not without end.
-        let overflows = lock(&self.output.shared.state).unwritten > 4 * BUFFER;
-        let is_promised = bytes.len() <= std::mem::take(&mut self.permit);
-        let fits = BACKLOG.has_room() && (self.lines.is_none() || bytes.len() <= CHUNK);
-        if overflows || !(is_promised || fits) {
-            return Err(no_room());
-        }
-        self.send(bytes).map_err(failed)
-    }
-
-    fn flush(&mut self) -> StreamResult<()> {
-        self.flushing = true;
-        Ok(())
-    }
-
-    fn check_write(&mut self) -> StreamResult<usize> {
-        match self.output.is(self.awaits()) {
-            Err(why) if !self.ignores(why.kind()) => return Err(failed(why)),
-            Ok(is_ready) if !(is_ready && (self.has_turn || BACKLOG.has_room())) => return Ok(0),
-            _ => {}
-        }
-        (self.flushing, self.has_turn, self.permit) = (false, false, CHUNK);
-        Ok(CHUNK)
-    }
-}
-
-pub(crate) fn no_room() -> StreamError {
-    StreamError::Trap(wasmtime::Error::msg("the guest wrote without asking for room"))
-}
-
-/// The error for the guest. Guests know a closed pipe by one of its own.
-fn failed(why: io::Error) -> StreamError {
-    if why.kind() == io::ErrorKind::BrokenPipe { StreamError::Closed } else { StreamError::LastOperationFailed(why.into()) }
-}
-
-#[wasmtime_wasi::async_trait]
-impl Pollable for StdWriter {
-    async fn ready(&mut self) {
-        // The guest learns of an error from `check_write`.
-        if self.flushing {
-            let _ = self.output.written().await;
-        }
-        self.has_turn = self.output.wait(Until::Room).await.is_ok();
     }
 }
 

@@ -4,10 +4,11 @@ use std::fmt;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use crate::printable;
 use crate::runtime::wasi::std_stream::StdOutput;
+use crate::util::lock;
 
 /// The most bytes of a guest in one line.
 const MAX_LINE: usize = 16 << 10;
@@ -43,7 +44,7 @@ impl fmt::Debug for Receiver {
 #[derive(Debug)]
 pub(super) enum Sink {
     Platform { receiver: Arc<Receiver>, tenant: Arc<str>, guest: Arc<str>, is_stderr: bool },
-    Std { output: StdOutput, mark: Arc<str> },
+    Std { output: Arc<StdOutput>, mark: Arc<str> },
 }
 
 /// The lines of one stream. Dropping it delivers the last one, even if that has no end.
@@ -69,8 +70,8 @@ impl Lines {
     }
 
     /// Delivers the lines that these bytes complete.
-    pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        let mut place = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn write(&self, bytes: &[u8]) -> io::Result<()> {
+        let mut place = lock(&self.partial);
         // Taken, so that a receiver that panics is not called again while the instance is dropped.
         let mut pending = std::mem::take(&mut *place);
         pending.extend_from_slice(bytes);
@@ -82,8 +83,7 @@ impl Lines {
 
     /// Delivers the last line, if it has no end.
     pub(super) fn finish(&self) -> io::Result<()> {
-        let is_empty = self.partial.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
-        if is_empty { Ok(()) } else { self.write(b"\n") }
+        if lock(&self.partial).is_empty() { Ok(()) } else { self.write(b"\n") }
     }
 }
 

@@ -5,20 +5,19 @@
 
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
-use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
+use wasmtime_wasi::p2::OutputStream;
 
 use self::lines::{Lines, Receiver, Sink};
-use super::std_stream::{CHUNK, StdOutput, StdStream, StdWriter, no_room};
+use self::writer::Writer;
+use super::std_stream::{StdOutput, StdStream, Until};
 use crate::util::lock;
 
-pub(crate) mod lines;
+mod lines;
+mod writer;
 
 pub use lines::OutputLine;
 
@@ -37,24 +36,24 @@ pub enum Output {
 impl Output {
     /// The stream of a run; `None` if its output is discarded. `stream` is that of this process.
     pub(crate) fn open(&self, stream: StdStream, tenant: &Arc<str>, guest: &Arc<str>) -> Option<GuestOutput> {
-        match self {
-            Self::Null => None,
-            Self::Inherit => Some(GuestOutput::Std { output: StdOutput::new(stream), lines: None, ignore_closed_pipe: false }),
-            Self::Capture(Capture(Target::Memory(buffer))) => Some(GuestOutput::Direct(DirectWriter::Memory(Arc::clone(buffer)))),
+        Some(match self {
+            Self::Null => return None,
+            Self::Inherit => GuestOutput::Std { output: StdOutput::new(stream), lines: None, ignore_closed_pipe: false },
+            Self::Capture(Capture(Target::Memory(buffer))) => GuestOutput::Memory(Arc::clone(buffer)),
             Self::Capture(Capture(Target::Std(output))) => {
-                Some(GuestOutput::Std { output: output.clone(), lines: None, ignore_closed_pipe: true })
+                GuestOutput::Std { output: Arc::clone(output), lines: None, ignore_closed_pipe: true }
             }
             Self::Capture(Capture(Target::Lines(receiver))) => {
                 let (receiver, tenant, guest) = (Arc::clone(receiver), Arc::clone(tenant), Arc::clone(guest));
                 let sink = Sink::Platform { receiver, tenant, guest, is_stderr: matches!(stream, StdStream::Stderr) };
-                Some(GuestOutput::Direct(DirectWriter::Lines(Lines::new(sink))))
+                GuestOutput::Lines(Lines::new(sink))
             }
             Self::Capture(Capture(Target::StderrLines { mark })) => {
                 let output = StdOutput::new(StdStream::Stderr);
-                let lines = Some(Lines::new(Sink::Std { output: output.clone(), mark: Arc::clone(mark) }));
-                Some(GuestOutput::Std { output, lines, ignore_closed_pipe: true })
+                let lines = Some(Lines::new(Sink::Std { output: Arc::clone(&output), mark: Arc::clone(mark) }));
+                GuestOutput::Std { output, lines, ignore_closed_pipe: true }
             }
-        }
+        })
     }
 }
 
@@ -69,7 +68,7 @@ pub struct Capture(Target);
 #[derive(Debug, Clone)]
 enum Target {
     Memory(Arc<Mutex<Buffer>>),
-    Std(StdOutput),
+    Std(Arc<StdOutput>),
     Lines(Arc<Receiver>),
     StderrLines { mark: Arc<str> },
 }
@@ -126,7 +125,7 @@ impl Capture {
     /// memory or written as lines.
     pub async fn reader_left(&self) {
         if let Target::Std(output) = &self.0
-            && output.failed().await == io::ErrorKind::BrokenPipe
+            && output.wait(Until::Failed).await.is_err_and(|why| why.kind() == io::ErrorKind::BrokenPipe)
         {
             return;
         }
@@ -171,9 +170,11 @@ impl Buffer {
 /// One of the two streams that a run prints to.
 #[derive(Debug, Clone)]
 pub(crate) enum GuestOutput {
-    Direct(DirectWriter),
+    Memory(Arc<Mutex<Buffer>>),
+    /// To the platform's function.
+    Lines(Arc<Lines>),
     Std {
-        output: StdOutput,
+        output: Arc<StdOutput>,
         /// The way to `output`, if that gets whole lines.
         lines: Option<Arc<Lines>>,
         /// Whether the guest gets no error when nobody reads its output any longer.
@@ -184,7 +185,7 @@ pub(crate) enum GuestOutput {
 impl GuestOutput {
     /// Marks the lines from now on as those of this call.
     pub(crate) fn begin_call(&self, call: u64) {
-        if let Self::Direct(DirectWriter::Lines(lines)) = self {
+        if let Self::Lines(lines) = self {
             lines.begin_call(call);
         }
     }
@@ -192,7 +193,7 @@ impl GuestOutput {
     /// Delivers a last line without an end, so that the next call does not continue it.
     pub(crate) fn end_line(&self) -> io::Result<()> {
         match self {
-            Self::Direct(DirectWriter::Lines(lines)) | Self::Std { lines: Some(lines), .. } => lines.finish(),
+            Self::Lines(lines) | Self::Std { lines: Some(lines), .. } => lines.finish(),
             _ => Ok(()),
         }
     }
@@ -202,102 +203,33 @@ impl GuestOutput {
     /// # Errors
     /// The first error of a write.
     pub(crate) async fn written(&self) -> io::Result<()> {
-        match self {
-            Self::Direct(DirectWriter::Memory(_)) => Ok(()),
-            Self::Direct(DirectWriter::Lines(lines)) => lines.finish(),
-            Self::Std { output, lines, ignore_closed_pipe } => {
-                lines.as_deref().map_or(Ok(()), Lines::finish)?;
-                match output.written().await {
-                    Err(why) if *ignore_closed_pipe && why.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-                    written => written,
-                }
-            }
-        }
+        self.end_line()?;
+        let Self::Std { output, .. } = self else { return Ok(()) };
+        output.wait(Until::Written).await.or_else(|why| self.unless_ignored(why))
+    }
+
+    /// The error of a write, unless it is a closed pipe that this output ignores.
+    fn unless_ignored(&self, why: io::Error) -> io::Result<()> {
+        let ignores_closed_pipe = matches!(self, Self::Std { ignore_closed_pipe: true, .. });
+        if ignores_closed_pipe && why.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(why) }
     }
 }
 
 impl IsTerminal for GuestOutput {
     fn is_terminal(&self) -> bool {
-        matches!(self, Self::Std { output, lines, .. } if output.is_terminal() && !lines.as_deref().is_some_and(Lines::is_marked))
+        matches!(self, Self::Std { output, lines, .. } if output.stream.is_terminal() && !lines.as_deref().is_some_and(Lines::is_marked))
     }
 }
 
 impl StdoutStream for GuestOutput {
     fn async_stream(&self) -> Box<dyn AsyncWrite + Send + Sync> {
-        match self {
-            Self::Direct(writer) => Box::new(writer.clone()),
-            Self::Std { output, lines, ignore_closed_pipe } => {
-                Box::new(StdWriter::new(output.clone(), lines.clone(), *ignore_closed_pipe))
-            }
-        }
+        Box::new(Writer::new(self.clone()))
     }
 
     // The default implementation is a task, which may not have written everything when the guest ends.
     fn p2_stream(&self) -> Box<dyn OutputStream> {
-        match self {
-            Self::Direct(writer) => Box::new(writer.clone()),
-            Self::Std { output, lines, ignore_closed_pipe } => {
-                Box::new(StdWriter::new(output.clone(), lines.clone(), *ignore_closed_pipe))
-            }
-        }
+        Box::new(Writer::new(self.clone()))
     }
-}
-
-/// Writes to a target for which the guest never has to wait.
-#[derive(Debug, Clone)]
-pub(crate) enum DirectWriter {
-    Memory(Arc<Mutex<Buffer>>),
-    Lines(Arc<Lines>),
-}
-
-impl DirectWriter {
-    /// Returns how many bytes it took. Lines take the host's time, so it takes only a chunk of them at once.
-    fn accept(&self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Memory(buffer) => {
-                lock(buffer).keep(bytes);
-                Ok(bytes.len())
-            }
-            Self::Lines(lines) => {
-                let chunk = bytes.get(..CHUNK).unwrap_or(bytes);
-                lines.write(chunk).map(|()| chunk.len())
-            }
-        }
-    }
-}
-
-impl AsyncWrite for DirectWriter {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Poll::Ready(self.accept(bytes))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl OutputStream for DirectWriter {
-    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
-        let taken = self.accept(&bytes).map_err(|why| StreamError::LastOperationFailed(why.into()))?;
-        if taken < bytes.len() { Err(no_room()) } else { Ok(()) }
-    }
-
-    fn flush(&mut self) -> StreamResult<()> {
-        Ok(())
-    }
-
-    fn check_write(&mut self) -> StreamResult<usize> {
-        Ok(CHUNK)
-    }
-}
-
-#[wasmtime_wasi::async_trait]
-impl Pollable for DirectWriter {
-    async fn ready(&mut self) {}
 }
 
 #[cfg(test)]
