@@ -1,12 +1,11 @@
-//! The forms that the values of a plugin have in JSON, each with its schema.
+//! The forms that the values of a plugin have in JSON.
 //!
-//! `runtime/dynamic/` reads and writes by these rules, and the program puts these schemas into a plugin's document. A schema has the form
-//! that is written. The reader also takes numbers for integers of 64 bits and for bytes.
+//! `runtime/dynamic/` reads and writes by these rules, and the program makes the schemas of a plugin's document from them. The reader
+//! also takes numbers for integers of 64 bits and for bytes.
 
 use std::fmt::Display;
 
 use serde::{Serialize, Serializer};
-use serde_json::{Value, json};
 
 /// The key of a result that is a success.
 pub const OK: &str = "ok";
@@ -22,9 +21,6 @@ pub const NOT_FINITE: [&str; 3] = ["nan", "inf", "-inf"];
 
 /// The largest `f32` as JSON writes it.
 pub const MAX_F32: f64 = 3.402_823_5e38;
-
-/// Standard base64 with padding. V8 needs stack for each turn of a loop that has another loop in it, such as `{4}`.
-const BASE64: &str = "^(?:[A-Za-z0-9+/][A-Za-z0-9+/][A-Za-z0-9+/][A-Za-z0-9+/])*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$";
 
 /// A type of integers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,20 +77,6 @@ impl Integer {
 
         Written(number, self.is_string())
     }
-
-    /// The schema of what is [written](Self::written).
-    #[must_use]
-    pub fn schema(self) -> Value {
-        let Self { min, max } = self;
-        if !self.is_string() {
-            // Without a format, Go and Java take 32 bits with a sign.
-            let format = if i32::try_from(max).is_ok() { "int32" } else { "int64" };
-            return json!({ "type": "integer", "format": format, "minimum": min, "maximum": max });
-        }
-        let (format, negative) =
-            if min < 0 { ("int64", format!("|-(?:{})", from_1_to(min.unsigned_abs()))) } else { ("uint64", String::new()) };
-        with_pattern(json!({ "type": "string", "format": format }), &format!("^(?:0|{}{negative})$", from_1_to(max)))
-    }
 }
 
 /// The string for a float, unless it is finite.
@@ -104,47 +86,14 @@ pub fn not_finite(number: f64) -> Option<&'static str> {
     if number.is_nan() { Some(nan) } else { number.is_infinite().then_some(if number > 0.0 { positive } else { negative }) }
 }
 
-/// The schema of a finite `f32`.
-#[must_use]
-pub fn f32_schema() -> Value {
-    json!({ "type": "number", "format": "float", "minimum": -MAX_F32, "maximum": MAX_F32 })
-}
-
-/// The schema of a finite `f64`. It has no bounds, because their distance is infinite, and a common generator crashes at that.
-#[must_use]
-pub fn f64_schema() -> Value {
-    json!({ "type": "number", "format": "double" })
-}
-
-/// The schema of `list<u8>`.
-#[must_use]
-pub fn bytes_schema() -> Value {
-    with_pattern(json!({ "type": "string", "contentEncoding": "base64" }), BASE64)
-}
-
-/// A generated client in Go would check a pattern outside `allOf`, and refuse every optional string that has one.
-fn with_pattern(mut schema: Value, pattern: &str) -> Value {
-    schema["allOf"] = json!([{ "pattern": pattern }]);
-    schema
-}
-
-/// A regular expression for these numbers: those with fewer digits, those with a lower digit at some place, and `max`.
-fn from_1_to(max: u64) -> String {
-    let max = max.to_string();
-    let lower = max.bytes().enumerate().filter_map(|(at, digit)| {
-        let least = if at == 0 { b'1' } else { b'0' };
-        (digit > least)
-            .then(|| format!("{}[{}-{}][0-9]{{{}}}", &max[..at], char::from(least), char::from(digit - 1), max.len() - at - 1))
-    });
-    [format!("[1-9][0-9]{{0,{}}}", max.len() - 2)].into_iter().chain(lower).chain([max.clone()]).collect::<Vec<_>>().join("|")
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn integers_have_the_bounds_of_their_types_and_the_form_of_their_schemas() {
+    fn integers_have_the_bounds_of_their_types_and_are_strings_beyond_32_bits() {
         for (ty, min, max) in [
             (Integer::S8, i128::from(i8::MIN), i128::from(i8::MAX)),
             (Integer::U8, i128::from(u8::MIN), i128::from(u8::MAX)),
@@ -156,8 +105,8 @@ mod tests {
             (Integer::U64, i128::from(u64::MIN), i128::from(u64::MAX)),
         ] {
             assert_eq!([min - 1, min, max, max + 1].map(|number| ty.has(number)), [false, true, true, false], "{ty:?}");
-            let expected = if max > u32::MAX.into() { json!([max.to_string(), "string"]) } else { json!([max, "integer"]) };
-            assert_eq!(json!([ty.written(max), ty.schema()["type"]]), expected);
+            let expected = if max > u32::MAX.into() { json!(max.to_string()) } else { json!(max) };
+            assert_eq!(json!(ty.written(max)), expected);
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::world::{Function, Items, World};
 mod names;
 mod node;
 mod pitfalls;
+mod scalars;
 mod schemas;
 
 /// Whose API a document describes.

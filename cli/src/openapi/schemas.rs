@@ -1,16 +1,18 @@
 //! The JSON schemas of WIT types, in forms that generators get right.
 //!
-//! A type has one schema for requests and responses: the form that the library writes, by the rules of [`json_forms`]. The library also
-//! reads numbers for integers of 64 bits and for bytes. The schemas leave those out, because no integer of Go or Java has all of `u64`.
+//! A type has one schema for requests and responses: the form that the library writes, by the rules of
+//! [`bellwether::json_forms`]. The library also reads numbers for integers of 64 bits and for bytes. The schemas leave those out, because
+//! no integer of Go or Java has all of `u64`.
 
 use std::collections::HashMap;
 
-use bellwether::json_forms::{self, ERR, Integer, NOT_FINITE, OK, SOME};
+use bellwether::json_forms::{ERR, Integer, NOT_FINITE, OK, SOME};
 use serde_json::{Value, json};
 use wit_bindgen_core::wit_parser::{Function, Type, TypeDefKind as Kind, TypeId};
 
 use super::names::{Name, Names, Place, Wishes};
 use super::node::Node;
+use super::scalars::{bytes_schema, f32_schema, f64_schema, integer_schema};
 use crate::world::World;
 
 /// A small component can use one type many times in the next, so the number of schemas has a limit.
@@ -142,16 +144,16 @@ impl<'a> Schemas<'a> {
         match ty {
             _ if self.count > MAX_SCHEMAS => json!({}).into(),
             Type::Bool => json!({ "type": "boolean" }).into(),
-            Type::S8 => Integer::S8.schema().into(),
-            Type::U8 => Integer::U8.schema().into(),
-            Type::S16 => Integer::S16.schema().into(),
-            Type::U16 => Integer::U16.schema().into(),
-            Type::S32 => Integer::S32.schema().into(),
-            Type::U32 => Integer::U32.schema().into(),
-            Type::S64 => Integer::S64.schema().into(),
-            Type::U64 => Integer::U64.schema().into(),
-            Type::F32 => self.float("F32", json_forms::f32_schema()),
-            Type::F64 => self.float("F64", json_forms::f64_schema()),
+            Type::S8 => integer_schema(Integer::S8).into(),
+            Type::U8 => integer_schema(Integer::U8).into(),
+            Type::S16 => integer_schema(Integer::S16).into(),
+            Type::U16 => integer_schema(Integer::U16).into(),
+            Type::S32 => integer_schema(Integer::S32).into(),
+            Type::U32 => integer_schema(Integer::U32).into(),
+            Type::S64 => integer_schema(Integer::S64).into(),
+            Type::U64 => integer_schema(Integer::U64).into(),
+            Type::F32 => self.float("F32", f32_schema()),
+            Type::F64 => self.float("F64", f64_schema()),
             Type::Char => json!({ "type": "string", "minLength": 1, "maxLength": 1 }).into(),
             Type::String | Type::ErrorContext => json!({ "type": "string" }).into(),
             Type::Id(id) => self.of_definition(id, place),
@@ -178,7 +180,7 @@ impl<'a> Schemas<'a> {
                 return self.define(name, schema.described(definition.docs.contents.as_deref()));
             }
             Kind::Type(original) => self.of(*original, place),
-            Kind::List(_) if is_bytes(world, Type::Id(id)) => json_forms::bytes_schema().into(),
+            Kind::List(_) if is_bytes(world, Type::Id(id)) => bytes_schema().into(),
             Kind::List(item) => Node::of("type", json!("array")).with("items", self.of(*item, place)),
             Kind::Tuple(tuple) => {
                 let items: Vec<_> =
