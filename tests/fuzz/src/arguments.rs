@@ -2,7 +2,7 @@
 
 use bellwether::json_forms;
 
-use self::reader::{Argument, Parameters};
+use self::reader::Argument;
 use self::types::ValueType as T;
 use self::values::{Large, as_value};
 use self::writer::Json;
@@ -19,9 +19,8 @@ mod writer;
 
 /// Reads the optional argument `it`, and asserts that the reader stops when it is refused memory.
 fn read(json: &[u8], ty: &T, mut left: usize) -> Option<Argument> {
-    let parameters = Parameters { names: &["it"].into_iter().collect(), types: std::slice::from_ref(ty) };
     let mut is_refused = false;
-    let arguments = reader::read(json, parameters, &mut |bytes| {
+    let arguments = reader::read(json, &["it"].into_iter().collect(), std::slice::from_ref(ty), &mut |bytes| {
         is_refused |= bytes > left;
         left = left.saturating_sub(bytes);
         !is_refused
@@ -51,7 +50,7 @@ pub(super) fn round_trip(json: &[u8]) {
     for form in [Large::AsStrings, Large::AsNumbers] {
         let written = format!(
             r#"{{"it": {}}}"#,
-            serde_json::to_string(&Json(Some(&as_value(&ty, &value, form)))).expect("it can be written")
+            serde_json::to_string(&Json(Some(&as_value(&ty, &value, form)), None)).expect("it can be written")
         );
         let again = read(written.as_bytes(), &ty, usize::MAX).expect("what is written can be read");
         assert_eq!(again, value, "{written}");

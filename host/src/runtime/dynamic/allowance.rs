@@ -48,12 +48,6 @@ impl ValueLimit {
     pub(super) fn of_call(loaded: &Loaded, form: Form) -> Self {
         Self { max: loaded.tenant.call_limits().call_bytes, setting: "call_bytes", form }
     }
-
-    fn of_tenant(loaded: &Loaded, form: Form) -> Self {
-        let of_call = Self::of_call(loaded, form);
-        let quota = loaded.account().quotas().memory.filter(|max| *max < of_call.max);
-        quota.map_or(of_call, |max| Self { max, setting: "quotas.memory", form })
-    }
 }
 
 impl std::fmt::Display for ValueLimit {
@@ -163,7 +157,9 @@ impl CountedJson {
     }
 
     pub(super) fn empty(loaded: &Loaded, form: Form) -> Self {
-        let limit = ValueLimit::of_tenant(loaded, form);
+        let of_call = ValueLimit::of_call(loaded, form);
+        let quota = loaded.account().quotas().memory.filter(|max| *max < of_call.max);
+        let limit = quota.map_or(of_call, |max| ValueLimit { max, setting: "quotas.memory", form });
         Self { text: Vec::new(), allowance: Allowance::new(Arc::clone(loaded.account()), Arc::clone(&loaded.name), limit) }
     }
 

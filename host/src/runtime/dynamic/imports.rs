@@ -3,12 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::display::Base64Display;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use serde::ser::{Serialize, Serializer};
+use serde::Serializer as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 use wasmtime::component::types::ComponentFunc;
@@ -17,10 +15,8 @@ use wasmtime::{Result, bail, format_err};
 
 use super::allowance::{CountedJson, Form};
 use super::exports::{PluginFunction, Signature};
-use super::json_forms::{ERR, Integer, OK, SOME};
 use super::reader::{self, Misfit};
-use super::types::ValueType;
-use super::writer::{Float, Json};
+use super::writer::Json;
 use super::{DynamicCallError, growth};
 use crate::error::Error;
 use crate::lock::overload::call::{TimedCall as _, record_effect};
@@ -139,8 +135,7 @@ impl AskedPlatform {
                 *place = Some(value);
             }
         }
-        let members =
-            world.names.iter().zip(values.into_iter().zip(&world.parameters).map(|(value, ty)| Served(value, Some(ty))));
+        let members = world.names.iter().zip(values.into_iter().zip(&world.parameters).map(|(value, ty)| Json(value, Some(ty))));
         // Only the allowance can stop it.
         let _ = serde_json::Serializer::new(&mut json).collect_map(members);
         json.allowance.take(arguments.iter().map(size_of_value).sum());
@@ -199,44 +194,5 @@ fn size_as_values(value: &reader::Argument) -> usize {
         reader::Argument::Items(items) => items.iter().map(|item| size_of::<Val>() + size_as_values(item)).sum(),
         reader::Argument::Case(_, payload) => payload.as_deref().map_or(0, size_as_values),
         _ => 0,
-    }
-}
-
-/// A value in the forms of the served API, with its type in the world. `None` is `null`, also for what the build lacks.
-struct Served<'a>(Option<&'a Val>, Option<&'a ValueType>);
-
-impl Serialize for Served<'_> {
-    fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {
-        let (Some(value), Some(ty)) = (self.0, self.1) else { return json.serialize_unit() };
-        let part = |at, value| Self(value, ty.part(at));
-        match (value, ty) {
-            (Val::U64(number), _) => Integer::U64.written(number).serialize(json),
-            (Val::S64(number), _) => Integer::S64.written(number).serialize(json),
-            (Val::Float32(number), _) => Float(*number).serialize(json),
-            (Val::Float64(number), _) => Float(*number).serialize(json),
-            (Val::List(items), ValueType::Bytes) => {
-                let bytes: Vec<_> =
-                    items.iter().filter_map(|item| if let Val::U8(byte) = item { Some(*byte) } else { None }).collect();
-                json.collect_str(&Base64Display::new(&bytes, &STANDARD))
-            }
-            (Val::List(items) | Val::Tuple(items), _) => {
-                json.collect_seq(items.iter().enumerate().map(|(at, it)| part(at, Some(it))))
-            }
-            (Val::Record(fields), ValueType::Record(names, _)) => {
-                let mut fields = fields.iter().peekable();
-                let mut field = |name: &String| fields.next_if(|(own, _)| own == name).map(|(_, value)| value);
-                json.collect_map(names.iter().enumerate().map(|(at, name)| (name, part(at, field(name)))))
-            }
-            (Val::Variant(case, Some(payload)), ValueType::Variant(names, _)) => {
-                json.collect_map(names.position(case).map(|at| (case, part(at, Some(payload)))))
-            }
-            (Val::Option(Some(inner)), _) if matches!(**inner, Val::Option(_)) => {
-                json.collect_map([(SOME, part(1, Some(inner)))])
-            }
-            (Val::Option(inner), _) => part(1, inner.as_deref()).serialize(json),
-            (Val::Result(Ok(payload)), _) => json.collect_map([(OK, part(0, payload.as_deref()))]),
-            (Val::Result(Err(payload)), _) => json.collect_map([(ERR, part(1, payload.as_deref()))]),
-            _ => Json(Some(value)).serialize(json),
-        }
     }
 }

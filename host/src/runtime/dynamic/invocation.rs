@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use wasmtime::Store;
 use wasmtime::component::{Func, Val};
-use wasmtime::{Store, WasmBacktrace};
 
 use super::allowance::CountedJson;
 use super::exports::Signature;
 use super::layout::SLOTS;
 use super::lifting::{Written, writing_into};
 use super::lowering::Arguments;
-use crate::engine::out_of_hostcall_fuel;
 
 /// Writes the result, which has this many core values, into `json`, as the `world` has it. Check its allowance afterwards.
 pub(super) async fn call_for_json<T: Send>(
@@ -56,10 +55,4 @@ pub(super) async fn call<T: Send>(
     let mut results = vec![Val::Bool(false); usize::from(has_result)];
     function.call_async(store, arguments, &mut results).await?;
     Ok(results.pop())
-}
-
-/// Whether wasmtime has refused to copy a result. The arguments of an import have the same limit, but the guest is on the stack then.
-/// An `async func` hands over its result like such arguments.
-pub(super) fn is_too_large(error: &wasmtime::Error, is_async: bool) -> bool {
-    out_of_hostcall_fuel(error) && (is_async || !error.is::<WasmBacktrace>())
 }

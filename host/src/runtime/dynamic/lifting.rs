@@ -75,17 +75,17 @@ unsafe impl<const N: usize> Lift for Written<N> {
 
 /// An error is a fault of the guest.
 fn write(cx: &LiftContext<'_>, results: InterfaceType, slots: &[ValRaw], place: Place) -> Result<CountedJson> {
-    let (Ok(Some((mut json, world))), InterfaceType::Tuple(results)) = (EMPTY_JSON.try_with(Cell::take), results) else {
+    let (Ok(Some((json, world))), InterfaceType::Tuple(results)) = (EMPTY_JSON.try_with(Cell::take), results) else {
         bail!("no call waits for this result");
     };
-    let guest = Guest { types: cx.types, memory: cx.memory(), encoding: cx.options().string_encoding, slots };
+    let mut guest = Guest { types: cx.types, memory: cx.memory(), encoding: cx.options().string_encoding, slots, json };
     if let Place::Address(address) = place {
         guest.extent(address, &cx.types[results].abi, 1)?;
     }
     let world = world.as_ref().and_then(|world| world.result.as_ref());
-    match guest.value_or_null(place, cx.types[results].types.first().copied(), world, &mut json) {
-        Err(why) if !json.allowance.is_exceeded() => Err(why),
-        _ => Ok(json),
+    match guest.value_or_null(place, cx.types[results].types.first().copied(), world) {
+        Err(why) if !guest.json.allowance.is_exceeded() => Err(why),
+        _ => Ok(guest.json),
     }
 }
 
@@ -94,120 +94,106 @@ struct Guest<'a> {
     memory: &'a [u8],
     encoding: StringEncoding,
     slots: &'a [ValRaw],
+    json: CountedJson,
 }
 
-impl Guest<'_> {
-    fn value_or_null(
-        &self,
-        place: Place,
-        ty: Option<InterfaceType>,
-        world: Option<&ValueType>,
-        json: &mut CountedJson,
-    ) -> Result<()> {
+impl<'a> Guest<'a> {
+    fn value_or_null(&mut self, place: Place, ty: Option<InterfaceType>, world: Option<&ValueType>) -> Result<()> {
         match ty {
-            Some(ty) => self.value(place, ty, world, json),
-            None => put(json, &()),
+            Some(ty) => self.value(place, ty, world),
+            None => self.put(&()),
         }
     }
 
-    fn value(&self, mut place: Place, ty: InterfaceType, world: Option<&ValueType>, json: &mut CountedJson) -> Result<()> {
+    fn value(&mut self, mut place: Place, ty: InterfaceType, world: Option<&ValueType>) -> Result<()> {
         let (types, part) = (self.types, |at| world?.part(at));
         match ty {
-            InterfaceType::String => self.text(place, json),
+            InterfaceType::String => self.text(place),
             InterfaceType::List(list) => {
                 let ((address, length), ty) = (self.pair(place)?, types[list].element);
                 let (abi, mut place) = (types.canonical_abi(&ty), Place::Address(address));
                 let bytes = self.extent(address, abi, length)?;
                 if ty == InterfaceType::U8 {
-                    json.expect(length / 3 * 4);
-                    return Ok(write!(json, "\"{}\"", Base64Display::new(bytes, &STANDARD))?);
+                    self.json.expect(length / 3 * 4);
+                    return Ok(write!(self.json, "\"{}\"", Base64Display::new(bytes, &STANDARD))?);
                 }
-                enclose(json, *b"[]", 0..length, |json, _| self.value(place.next(abi), ty, part(0), json))
+                self.enclose(*b"[]", 0..length, |this, _| this.value(place.next(abi), ty, part(0)))
             }
             InterfaceType::Tuple(tuple) => {
                 let items = types[tuple].types.iter().enumerate();
-                enclose(json, *b"[]", items, |json, (at, ty)| {
-                    self.value(place.next(types.canonical_abi(ty)), *ty, part(at), json)
-                })
+                self.enclose(*b"[]", items, |this, (at, ty)| this.value(place.next(types.canonical_abi(ty)), *ty, part(at)))
             }
             InterfaceType::Record(record) if let Some(ValueType::Record(names, _)) = world => {
                 let mut fields = types[record].fields.iter().peekable();
-                enclose(json, *b"{}", names.iter().enumerate(), |json, (at, name)| {
+                self.enclose(*b"{}", names.iter().enumerate(), |this, (at, name)| {
                     let ty = fields.next_if(|field| field.name == *name).map(|field| field.ty);
-                    self.member(name, ty.map_or(place, |ty| place.next(types.canonical_abi(&ty))), ty, part(at), json)
+                    this.member(name, ty.map_or(place, |ty| place.next(types.canonical_abi(&ty))), ty, part(at))
                 })
             }
-            InterfaceType::Record(record) => enclose(json, *b"{}", &types[record].fields, |json, field| {
-                self.member(&field.name, place.next(types.canonical_abi(&field.ty)), Some(field.ty), None, json)
+            InterfaceType::Record(record) => self.enclose(*b"{}", &types[record].fields, |this, field| {
+                this.member(&field.name, place.next(types.canonical_abi(&field.ty)), Some(field.ty), None)
             }),
             _ if let Some(info) = layout::cases(types, ty) => {
                 let at = usize::try_from(self.number(place, info.size.into())?)?;
                 let (name, payload) = layout::case(types, ty, at).ok_or_else(|| format_err!("its result has no case {at}"))?;
                 match (ty, payload) {
-                    (InterfaceType::Variant(_) | InterfaceType::Enum(_), None) => put(json, name),
+                    (InterfaceType::Variant(_) | InterfaceType::Enum(_), None) => self.put(name),
                     (InterfaceType::Option(_), _) if !matches!(payload, Some(InterfaceType::Option(_))) => {
-                        self.value_or_null(place.payload(info), payload, part(at), json)
+                        self.value_or_null(place.payload(info), payload, part(at))
                     }
-                    _ => enclose(json, *b"{}", [name], |json, name| {
-                        self.member(name, place.payload(info), payload, part(at), json)
-                    }),
+                    _ => self.enclose(*b"{}", [name], |this, name| this.member(name, place.payload(info), payload, part(at))),
                 }
             }
-            _ => self.scalar(self.number(place, types.canonical_abi(&ty).size32)?, ty, json),
+            _ => self.scalar(self.number(place, types.canonical_abi(&ty).size32)?, ty),
         }
     }
 
-    fn member(
-        &self,
-        name: &str,
-        place: Place,
-        ty: Option<InterfaceType>,
-        world: Option<&ValueType>,
-        json: &mut CountedJson,
-    ) -> Result<()> {
-        put(json, name)?;
-        json.write_all(b":")?;
-        self.value_or_null(place, ty, world, json)
+    fn member(&mut self, name: &str, place: Place, ty: Option<InterfaceType>, world: Option<&ValueType>) -> Result<()> {
+        self.put(name)?;
+        self.json.write_all(b":")?;
+        self.value_or_null(place, ty, world)
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "the canonical ABI ignores the bits that a type does not have")]
-    fn scalar(&self, bits: u64, ty: InterfaceType, json: &mut CountedJson) -> Result<()> {
+    fn scalar(&mut self, bits: u64, ty: InterfaceType) -> Result<()> {
         match ty {
-            InterfaceType::Bool => put(json, &(bits != 0)),
-            InterfaceType::U8 => put(json, &Integer::U8.written(bits as u8)),
-            InterfaceType::S8 => put(json, &Integer::S8.written(bits as i8)),
-            InterfaceType::U16 => put(json, &Integer::U16.written(bits as u16)),
-            InterfaceType::S16 => put(json, &Integer::S16.written(bits as i16)),
-            InterfaceType::U32 => put(json, &Integer::U32.written(bits as u32)),
-            InterfaceType::S32 => put(json, &Integer::S32.written(bits as i32)),
-            InterfaceType::U64 => put(json, &Integer::U64.written(bits)),
-            InterfaceType::S64 => put(json, &Integer::S64.written(bits.cast_signed())),
-            InterfaceType::Float32 => put(json, &Float(f32::from_bits(bits as u32))),
-            InterfaceType::Float64 => put(json, &Float(f64::from_bits(bits))),
-            InterfaceType::Char => put(json, &char::try_from(bits as u32)?),
+            InterfaceType::Bool => self.put(&(bits != 0)),
+            InterfaceType::U8 => self.put(&Integer::U8.written(bits as u8)),
+            InterfaceType::S8 => self.put(&Integer::S8.written(bits as i8)),
+            InterfaceType::U16 => self.put(&Integer::U16.written(bits as u16)),
+            InterfaceType::S16 => self.put(&Integer::S16.written(bits as i16)),
+            InterfaceType::U32 => self.put(&Integer::U32.written(bits as u32)),
+            InterfaceType::S32 => self.put(&Integer::S32.written(bits as i32)),
+            InterfaceType::U64 => self.put(&Integer::U64.written(bits)),
+            InterfaceType::S64 => self.put(&Integer::S64.written(bits.cast_signed())),
+            InterfaceType::Float32 => self.put(&Float(f32::from_bits(bits as u32))),
+            InterfaceType::Float64 => self.put(&Float(f64::from_bits(bits))),
+            InterfaceType::Char => self.put(&char::try_from(bits as u32)?),
             InterfaceType::Flags(flags) => {
                 let set = self.types[flags].names.iter().zip(0..u32::BITS).filter(|(_, at)| bits >> at & 1 == 1);
-                enclose(json, *b"[]", set, |json, (name, _)| put(json, name))
+                self.enclose(*b"[]", set, |this, (name, _)| this.put(name))
             }
             _ => bail!("JSON cannot express its result"),
         }
     }
 
-    fn text(&self, place: Place, json: &mut CountedJson) -> Result<()> {
+    fn text(&mut self, place: Place) -> Result<()> {
         const UNIT: CanonicalAbiInfo = CanonicalAbiInfo::SCALAR2;
         let (address, length) = self.pair(place)?;
         let units = match self.encoding {
-            StringEncoding::Utf8 => return put(json, str::from_utf8(self.extent(address, &CanonicalAbiInfo::SCALAR1, length)?)?),
+            StringEncoding::Utf8 => {
+                return self.put(str::from_utf8(self.extent(address, &CanonicalAbiInfo::SCALAR1, length)?)?);
+            }
             StringEncoding::CompactUtf16 if length & UTF16_TAG == 0 => {
                 let latin1 = self.extent(address, &CanonicalAbiInfo { size32: 1, ..UNIT }, length)?;
-                return put_letters(json, || latin1.iter().copied().map(char::from));
+                return self.put_letters(|| latin1.iter().copied().map(char::from));
             }
             StringEncoding::CompactUtf16 => self.extent(address, &UNIT, length ^ UTF16_TAG)?,
             StringEncoding::Utf16 => self.extent(address, &UNIT, length)?,
         };
         let letters = || char::decode_utf16(units.as_chunks().0.iter().copied().map(u16::from_le_bytes));
         letters().try_for_each(|letter| letter.map(drop))?;
-        put_letters(json, || letters().flatten())
+        self.put_letters(|| letters().flatten())
     }
 
     /// The address and the length of a list or a string.
@@ -227,40 +213,40 @@ impl Guest<'_> {
     }
 
     /// The memory of this many items.
-    fn extent(&self, address: usize, item: &CanonicalAbiInfo, length: usize) -> Result<&[u8]> {
+    fn extent(&self, address: usize, item: &CanonicalAbiInfo, length: usize) -> Result<&'a [u8]> {
         ensure!(address.is_multiple_of(item.align32 as usize), "an address in its result is not aligned");
         self.bytes(address, length.saturating_mul(item.size32 as usize)).ok_or_else(outside)
     }
 
-    fn bytes(&self, address: usize, length: usize) -> Option<&[u8]> {
+    fn bytes(&self, address: usize, length: usize) -> Option<&'a [u8]> {
         self.memory.get(address..)?.get(..length)
     }
-}
 
-fn put(json: &mut CountedJson, value: &(impl Serialize + ?Sized)) -> Result<()> {
-    Ok(serde_json::to_writer(json, value)?)
-}
-
-/// Writes a string without a copy of it in UTF-8.
-fn put_letters<I: Iterator<Item = char>>(json: &mut CountedJson, letters: impl Fn() -> I) -> Result<()> {
-    put(json, &format_args!("{}", fmt::from_fn(|f| letters().try_for_each(|letter| f.write_char(letter)))))
-}
-
-/// Writes an array or an object.
-fn enclose<I: IntoIterator>(
-    json: &mut CountedJson,
-    [open, close]: [u8; 2],
-    items: I,
-    mut write: impl FnMut(&mut CountedJson, I::Item) -> Result<()>,
-) -> Result<()> {
-    json.write_all(&[open])?;
-    for (at, item) in items.into_iter().enumerate() {
-        if at > 0 {
-            json.write_all(b",")?;
-        }
-        write(json, item)?;
+    fn put(&mut self, value: &(impl Serialize + ?Sized)) -> Result<()> {
+        Ok(serde_json::to_writer(&mut self.json, value)?)
     }
-    Ok(json.write_all(&[close])?)
+
+    /// Writes a string without a copy of it in UTF-8.
+    fn put_letters<I: Iterator<Item = char>>(&mut self, letters: impl Fn() -> I) -> Result<()> {
+        self.put(&format_args!("{}", fmt::from_fn(|f| letters().try_for_each(|letter| f.write_char(letter)))))
+    }
+
+    /// Writes an array or an object.
+    fn enclose<I: IntoIterator>(
+        &mut self,
+        [open, close]: [u8; 2],
+        items: I,
+        mut write: impl FnMut(&mut Self, I::Item) -> Result<()>,
+    ) -> Result<()> {
+        self.json.write_all(&[open])?;
+        for (at, item) in items.into_iter().enumerate() {
+            if at > 0 {
+                self.json.write_all(b",")?;
+            }
+            write(self, item)?;
+        }
+        Ok(self.json.write_all(&[close])?)
+    }
 }
 
 fn outside() -> wasmtime::Error {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use thiserror::Error as ThisError;
-use wasmtime::Store;
 use wasmtime::component::{Instance, InstancePre, Type, Val};
+use wasmtime::{Store, WasmBacktrace};
 
 pub(super) use self::allowance::CountedJson;
 use self::allowance::Form;
@@ -17,13 +17,14 @@ pub(super) use self::imports::AskedPlatform;
 #[cfg(feature = "http")]
 pub use self::imports::{JsonPlatform, PlatformFailure};
 use self::lowering::Arguments;
-use self::reader::{Misfit, Parameters};
+use self::reader::Misfit;
 pub use self::types::{Labels, ValueType};
 use super::call::Call;
 use super::call::ranking::Origin;
 use super::cpu::route::Route;
 use super::loaded::Loaded;
 use super::{GuestError, Host, Plugin, PluginWorld};
+use crate::engine::out_of_hostcall_fuel;
 use crate::json_forms;
 
 mod allowance;
@@ -210,7 +211,7 @@ impl Plugin<AnyWorld> {
     #[doc(hidden)]
     #[must_use]
     pub fn plain_json(value: Option<&Val>) -> impl serde::Serialize {
-        writer::Json(value)
+        writer::Json(value, None)
     }
 
     fn exports(&self) -> Result<Arc<Exports>, GuestError> {
@@ -241,15 +242,12 @@ impl Plugin<AnyWorld> {
             };
             let performing = start.await?.perform(move |world, store| Box::pin(target.call(world, store, arguments, loaded)));
             let (live, json) = performing.await?;
-            let json = live.end_call(ticket.filter(|_| json.is_ok()), json);
-            unless_of_guest(
-                async {
-                    let mut json = json?;
-                    json.allowance.pause_if_large().await;
-                    json.allowance.check().await.map(|()| json)
-                }
-                .await,
-            )
+            let mut json = match live.end_call(ticket.filter(|_| json.is_ok()), json) {
+                Ok(json) => json,
+                failed => return unless_of_guest(failed),
+            };
+            json.allowance.pause_if_large().await;
+            unless_of_guest(json.allowance.check().await.map(|()| json))
         }))
     }
 }
@@ -259,7 +257,7 @@ impl Target {
     async fn read(&self, CountedJson { text, mut allowance }: CountedJson) -> Result<Arguments, DynamicCallError> {
         let Self { function, signature } = self;
         let Signature { names, parameters: types, .. } = &**function.in_world.as_ref().unwrap_or(signature);
-        let arguments = reader::read(&text, Parameters { names, types }, &mut |bytes| allowance.take(bytes));
+        let arguments = reader::read(&text, names, types, &mut |bytes| allowance.take(bytes));
         allowance.pause_if_large().await;
         allowance.check().await?;
         allowance.give_back(text.len());
@@ -289,10 +287,12 @@ impl Target {
     }
 }
 
-/// Tells a result that is too large from a fault of the guest.
+/// Tells a result that wasmtime has refused to copy from a fault of the guest. The arguments of an import have the same limit, but
+/// the guest is on the stack then. An `async func` hands over its result like such arguments.
 fn within<R>(limit: ValueLimit, is_async: bool, end: wasmtime::Result<R>) -> wasmtime::Result<Result<R, DynamicCallError>> {
+    let is_too_large = |why: &wasmtime::Error| out_of_hostcall_fuel(why) && (is_async || !why.is::<WasmBacktrace>());
     match end {
-        Err(why) if invocation::is_too_large(&why, is_async) => Ok(Err(DynamicCallError::ResultTooLarge(limit))),
+        Err(why) if is_too_large(&why) => Ok(Err(DynamicCallError::ResultTooLarge(limit))),
         end => end.map(Ok),
     }
 }

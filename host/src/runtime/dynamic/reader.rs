@@ -30,13 +30,6 @@ pub(super) const VALUE_BYTES: usize = size_of::<Argument>() + 16;
 static RESULT: LazyLock<Labels> = LazyLock::new(|| [OK, ERR].into_iter().collect());
 static OPTION: LazyLock<Labels> = LazyLock::new(|| [SOME].into_iter().collect());
 
-/// The parameters of a function.
-#[derive(Clone, Copy)]
-pub(super) struct Parameters<'a> {
-    pub(super) names: &'a Labels,
-    pub(super) types: &'a [ValueType],
-}
-
 /// An argument, or a part of one. Only its type tells what it means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Argument {
@@ -73,10 +66,11 @@ pub(super) struct Misfit {
 /// Reads an object with named arguments. `allow` is asked before memory is used, and reading ends if it refuses.
 pub(super) fn read(
     json: &[u8],
-    parameters: Parameters<'_>,
+    names: &Labels,
+    types: &[ValueType],
     allow: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Box<[Argument]>, Misfit> {
-    read_whole(json, allow, |json, state| json.deserialize_any(Object(parameters, state)))
+    read_whole(json, allow, |json, state| json.deserialize_any(Object(names, types, state)))
 }
 
 /// The same for one value of a type.
@@ -93,14 +87,11 @@ fn read_whole<'de, T>(
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     let mut state = State { allow, path: Vec::new() };
     let mut json = serde_json::Deserializer::from_slice(json);
-    match read(&mut json, &mut state).and_then(|values| json.end().map(|()| values)) {
-        Ok(values) => Ok(values),
-        Err(why) => {
-            let path: String = state.path.into_iter().rev().collect();
-            let why = if why.is_data() { why.to_string() } else { format!("the JSON is malformed: {why}") };
-            Err(Misfit { path: path.strip_prefix('.').unwrap_or(&path).to_owned(), why })
-        }
-    }
+    read(&mut json, &mut state).and_then(|values| json.end().map(|()| values)).map_err(|why| {
+        let path: String = state.path.into_iter().rev().collect();
+        let why = if why.is_data() { why.to_string() } else { format!("the JSON is malformed: {why}") };
+        Misfit { path: path.strip_prefix('.').unwrap_or(&path).to_owned(), why }
+    })
 }
 
 struct State<'a> {
@@ -173,7 +164,7 @@ impl State<'_> {
 }
 
 /// The arguments as a whole.
-struct Object<'a, 's>(Parameters<'a>, &'a mut State<'s>);
+struct Object<'a, 's>(&'a Labels, &'a [ValueType], &'a mut State<'s>);
 
 impl<'de> Visitor<'de> for Object<'_, '_> {
     type Value = Box<[Argument]>;
@@ -187,7 +178,7 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Box<[Argument]>, A::Error> {
-        self.1.fields(object, self.0.names, self.0.types)
+        self.2.fields(object, self.0, self.1)
     }
 }
 

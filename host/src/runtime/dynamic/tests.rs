@@ -18,9 +18,9 @@ fn names(names: &[&str]) -> types::Labels {
 
 /// Reads `{"it": JSON}` within this many bytes.
 fn read_within(ty: &T, json: &str, mut left: usize) -> Result<Argument, Misfit> {
-    let parameters = Parameters { names: &names(&["it"]), types: std::slice::from_ref(ty) };
+    let (names, types) = (names(&["it"]), std::slice::from_ref(ty));
     let mut allow = |bytes| left.checked_sub(bytes).map(|rest| left = rest).is_some();
-    reader::read(format!(r#"{{"it": {json}}}"#).as_bytes(), parameters, &mut allow).map(|values| values.into_vec().remove(0))
+    reader::read(format!(r#"{{"it": {json}}}"#).as_bytes(), &names, types, &mut allow).map(|values| values.into_vec().remove(0))
 }
 
 fn read(ty: &T, json: &str) -> Result<Val, Misfit> {
@@ -28,7 +28,7 @@ fn read(ty: &T, json: &str) -> Result<Val, Misfit> {
 }
 
 fn written(value: &Val) -> String {
-    serde_json::to_string(&Json(Some(value))).unwrap()
+    serde_json::to_string(&Json(Some(value), None)).unwrap()
 }
 
 /// The JSON of a response, except that a whole float has no fraction.
@@ -112,7 +112,17 @@ fn value_in_a_response_has_strings_for_large_integers_and_bytes() {
         Val::Float64(3.0),
     ]);
     assert_eq!(canonical_abi::response(&ty, &value), r#"["18446744073709551615","-1","//4=","",7,0.1,3.0]"#);
+    assert_eq!(serde_json::to_string(&Json(Some(&value), Some(&ty))).unwrap(), canonical_abi::response(&ty, &value));
     assert_eq!(written(&value), "[18446744073709551615,-1,[255,254],[],7,0.1,3]");
+}
+
+#[test]
+fn value_for_an_import_has_null_for_the_fields_that_its_build_lacks() {
+    let record = T::Record(names(&["note", "count"]), vec![T::Option(Box::new(T::String)), T::U64]);
+    let ty = T::Variant(names(&["none", "items"]), vec![None, Some(T::List(Box::new(record)))]);
+    let items = Val::List(vec![Val::Record(vec![("count".to_owned(), Val::U64(7))])]);
+    let value = Val::Variant("items".to_owned(), Some(Box::new(items)));
+    assert_eq!(serde_json::to_string(&Json(Some(&value), Some(&ty))).unwrap(), r#"{"items":[{"note":null,"count":"7"}]}"#);
 }
 
 #[test]
