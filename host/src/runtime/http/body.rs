@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 use std::error::Error as StdError;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use http::header::CONTENT_LENGTH;
 use http::response::Parts;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::disconnect::Attended;
@@ -24,6 +25,7 @@ use crate::lock::overload::call::TimedCall as _;
 use crate::printable;
 use crate::runtime::call::context::{CallContext, ResponseLimit};
 use crate::runtime::cpu::threads::at_home;
+use crate::util::lock;
 
 /// What the bodies of one request and its handler tell each other.
 #[derive(Default)]
@@ -40,8 +42,9 @@ pub(super) struct Progress {
     pub(super) waits_for_client: AtomicBool,
     /// When it got the last one.
     read_at: Mutex<Option<Instant>>,
-    /// Since when the response is awaited, and `http_response`.
-    pub(super) awaited: OnceLock<(Instant, Duration)>,
+    /// Since when the response is awaited.
+    awaited_since: OnceLock<Instant>,
+    pub(super) http_response: Duration,
     has_responded: AtomicBool,
     /// Whether the handler goes on without its client.
     pub(super) has_client_left: AtomicBool,
@@ -49,8 +52,8 @@ pub(super) struct Progress {
 
 impl ResponseLimit for Progress {
     fn due(&self) -> Option<Instant> {
-        let &(since, limit) = self.awaited.get().filter(|_| !self.has_responded.load(Relaxed))?;
-        Some(after(self.read_at().map_or(since, |read| read.max(since)), limit))
+        let &since = self.awaited_since.get().filter(|_| !self.has_responded.load(Relaxed))?;
+        Some(after(self.read_at().map_or(since, |read| read.max(since)), self.http_response))
     }
 
     fn has_client_left(&self) -> bool {
@@ -59,6 +62,21 @@ impl ResponseLimit for Progress {
 }
 
 impl Progress {
+    pub(super) fn new(http_response: Duration) -> Arc<Self> {
+        Arc::new(Self { http_response, ..Self::default() })
+    }
+
+    /// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for `http_response`.
+    pub(super) async fn in_time<T>(&self, head: impl Future<Output = T>) -> Result<T, Elapsed> {
+        let (mut head, mut since) = (pin!(head), *self.awaited_since.get_or_init(Instant::now));
+        loop {
+            match (timeout_at(after(since, self.http_response), &mut head).await, self.read_at()) {
+                (Err(_), Some(read)) if read > since => since = read,
+                (head, _) => return head,
+            }
+        }
+    }
+
     /// Notes that the response begins. Call it while the handler is polled.
     pub(super) fn begin_response(&self) {
         // If this was the limit that its locks have seen, the call has met it. Its response can take any time.
@@ -68,8 +86,8 @@ impl Progress {
         self.has_responded.store(true, Relaxed);
     }
 
-    pub(super) fn read_at(&self) -> Option<Instant> {
-        *self.read_at.lock().unwrap_or_else(PoisonError::into_inner)
+    fn read_at(&self) -> Option<Instant> {
+        *lock(&self.read_at)
     }
 
     /// Whether the handler is done with the body of the request.
@@ -97,12 +115,12 @@ pub(super) struct LimitedBody<B> {
 }
 
 impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static> LimitedBody<B> {
-    pub(super) fn wrap(body: B, max: u64, http_response: Duration, progress: &Arc<Progress>) -> WasiBody {
+    pub(super) fn wrap(body: B, max: u64, progress: &Arc<Progress>) -> WasiBody {
         if body.is_end_stream() {
             return WasiBody::default();
         }
         progress.is_unread.store(true, Relaxed);
-        let (body, most, progress) = (Box::pin(body), http_response.saturating_mul(PATIENCE), Arc::clone(progress));
+        let (body, most, progress) = (Box::pin(body), progress.http_response.saturating_mul(PATIENCE), Arc::clone(progress));
         WasiBody::new(Self { body, left: max, max, patience: (most, most), timer: None, progress })
     }
 }
@@ -131,7 +149,7 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
             // A handler that was busy meanwhile has not waited. It finds more than a trickle then.
             patience = timer.deadline().saturating_duration_since(now);
         }
-        *self.progress.read_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *lock(&self.progress.read_at) = Some(now);
         let Some(frame) = frame else {
             self.progress.is_unread.store(false, Relaxed);
             return Poll::Ready(None);

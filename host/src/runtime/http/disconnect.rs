@@ -11,9 +11,9 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 use wasmtime_wasi_http::WasiBody;
 
+use super::HttpGuest;
 use super::body::Progress;
 use super::handler::Handler;
-use super::{HttpGuest, in_time};
 use crate::clock::after;
 use crate::runtime::cpu::scheduler::Attendance;
 
@@ -25,12 +25,7 @@ pub(super) fn default_grace(method: &Method) -> Duration {
 }
 
 /// The beginning of a response, which a handler still owes.
-pub(super) struct AwaitedHead {
-    pub(super) head: Receiver<wasmtime::Result<Response<WasiBody>>>,
-    pub(super) since: Instant,
-    /// `http_response`.
-    pub(super) limit: Duration,
-}
+type AwaitedHead = Receiver<wasmtime::Result<Response<WasiBody>>>;
 
 /// A handler with a client. Dropping this means that the client has left, unless the handler was finished or cancelled before.
 pub(super) struct Attended {
@@ -59,10 +54,8 @@ impl Drop for Attended {
         {
             self.progress.has_client_left.store(true, Relaxed);
             let (handler, awaited, end) = (self.handler.take(), self.awaited.take(), after(Instant::now(), self.grace));
-            self.guest
-                .0
-                .departed
-                .spawn_on(go_on(handler, awaited, Arc::clone(&self.progress), self.guest.clone(), end), &runtime);
+            let going_on = go_on(handler, awaited, Arc::clone(&self.progress), self.guest.clone(), end);
+            self.guest.0.departed.spawn_on(going_on, &runtime);
         }
     }
 }
@@ -71,10 +64,10 @@ async fn go_on(mut handler: Handler, awaited: Option<AwaitedHead>, progress: Arc
     // A client that leaves must not give a handler more time than one that stays.
     let too_late = async {
         // A response is dropped here, which makes the handler's writes fail.
-        if let Some(AwaitedHead { head, since, limit }) = awaited
-            && in_time(limit, since, &progress, head).await.is_err()
+        if let Some(head) = awaited
+            && progress.in_time(head).await.is_err()
         {
-            return guest.late_response(limit);
+            return guest.late_response(progress.http_response);
         }
         pending().await
     };

@@ -13,7 +13,7 @@ use crate::runtime::dynamic::PlatformFailure;
 use crate::runtime::error::GuestError;
 
 /// Why a request has no response of its guest.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Default, thiserror::Error)]
 #[error("{why}")]
 pub(super) struct Failure {
     pub(super) status: StatusCode,
@@ -24,21 +24,13 @@ pub(super) struct Failure {
     pub(super) argument: Option<String>,
     retry_after: Option<Duration>,
     /// The text of a guest's error can contain what the guest has printed.
-    is_for_client: bool,
+    is_hidden_from_client: bool,
     is_safe_to_retry: bool,
 }
 
 impl Failure {
     pub(super) fn new(status: StatusCode, why: impl Into<String>) -> Self {
-        Self {
-            status,
-            why: why.into(),
-            error: None,
-            argument: None,
-            retry_after: None,
-            is_for_client: true,
-            is_safe_to_retry: false,
-        }
+        Self { status, why: why.into(), ..Self::default() }
     }
 
     pub(super) fn too_large(max: u64) -> Self {
@@ -46,20 +38,12 @@ impl Failure {
     }
 
     pub(super) fn of_guest(why: &GuestError) -> Self {
+        let hidden = Self { error: Some(Box::new(why.clone())), is_hidden_from_client: true, ..Self::default() };
         if let Some(failure) = why.platform_error::<PlatformFailure>() {
-            return Self {
-                error: Some(Box::new(why.clone())),
-                is_for_client: false,
-                ..Self::new(StatusCode::BAD_GATEWAY, failure.to_string())
-            };
+            return Self { status: StatusCode::BAD_GATEWAY, why: failure.to_string(), ..hidden };
         }
-        Self {
-            error: Some(Box::new(why.clone())),
-            retry_after: why.retry_after(),
-            is_for_client: false,
-            is_safe_to_retry: why.is_safe_to_retry(),
-            ..Self::new(why.http_status(), why.to_string())
-        }
+        let (retry_after, is_safe_to_retry) = (why.retry_after(), why.is_safe_to_retry());
+        Self { status: why.http_status(), why: why.to_string(), retry_after, is_safe_to_retry, ..hidden }
     }
 
     /// The same for a call that has certainly not begun.
@@ -109,7 +93,7 @@ impl Failure {
             500.. => ("trap", "The call failed", "the plugin has trapped or was stopped; the log of the server has the cause"),
             _ => ("bad-request", "The request is wrong", ""),
         };
-        let detail = if self.is_for_client { &self.why } else { general };
+        let detail = if self.is_hidden_from_client { general } else { &self.why };
         let mut problem =
             json!({ "type": format!("urn:bellwether:{kind}"), "title": title, "status": self.status.as_u16(), "detail": detail });
         if let Some(path) = &self.argument {

@@ -59,7 +59,7 @@ impl Instance {
             return std::future::pending().await;
         }
         // Dropped before the store, however this ends.
-        let breaking = BreakOnDrop(Some(&progress));
+        let breaking = BreakOnDrop(&progress);
         let scope = self.sandbox.begin_call(loaded);
         let end = scope.run(pin!(self.handle(request, head, &progress, &attendance))).await?;
         let has_responded = match end {
@@ -68,7 +68,7 @@ impl Instance {
             Err(why) if matches!(why.downcast_ref(), Some(I32Exit(0))) => false,
             Err(why) => return Err(self.error(&why, loaded)),
         };
-        breaking.disarm();
+        std::mem::forget(breaking);
         match ticket.filter(|_| has_responded) {
             // The client's connection could not go on before the body is dropped.
             Some(_) if !progress.is_request_over() => log_end("it has kept the body of its request, or that was too large"),
@@ -155,18 +155,10 @@ impl AsMut<Sandbox> for Box<Instance> {
 }
 
 /// Tells the body that the handler has ended too early. Without that, the end of its store would look like the end of the response.
-struct BreakOnDrop<'a>(Option<&'a Progress>);
-
-impl BreakOnDrop<'_> {
-    fn disarm(mut self) {
-        self.0 = None;
-    }
-}
+struct BreakOnDrop<'a>(&'a Progress);
 
 impl Drop for BreakOnDrop<'_> {
     fn drop(&mut self) {
-        if let Some(progress) = self.0 {
-            progress.has_failed.store(true, Relaxed);
-        }
+        self.0.has_failed.store(true, Relaxed);
     }
 }

@@ -21,7 +21,6 @@
 use std::convert::Infallible;
 use std::error::Error as StdError;
 use std::mem::take;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
@@ -34,12 +33,11 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body::Body;
-use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 use wasmtime::Store;
-use wasmtime::component::{Component, InstancePre, Linker};
+use wasmtime::component::Linker;
 use wasmtime_wasi_http::handler::ProxyPre;
 use wasmtime_wasi_http::{WasiBody, p2, p3};
 
@@ -57,7 +55,6 @@ use super::loaded::Loaded;
 use super::run::GuestRun;
 use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant};
 use crate::account::turns::Turns;
-use crate::clock::after;
 use crate::component_info::ComponentInfo;
 use crate::engine::CompiledComponent;
 use crate::error::Error;
@@ -74,7 +71,7 @@ mod plugin;
 
 pub use body::ResponseBody;
 use body::{LimitedBody, Progress};
-use disconnect::{Attended, AwaitedHead, default_grace};
+use disconnect::{Attended, default_grace};
 use failure::Failure;
 pub use failure::problem_response;
 use handler::Handler;
@@ -155,8 +152,22 @@ impl Exports for ProxyPre<Host> {
         accepted::unknown_imports(&ComponentInfo::parse(wasm)?, unknown).map_or(Ok(()), Err)
     }
 
+    /// Finds the handler of a component. An error says why it has none.
     fn link(component: &CompiledComponent, linker: &Linker<Host>, unknown: UnknownImports) -> Result<Self, String> {
-        handler(component, || check::link(component, linker, unknown))
+        const P3: &str = "wasi:http/handler@0.3.0";
+        const P2: &str = "wasi:http/incoming-handler@0.2";
+        let ty = component.component_type();
+        let exports: Vec<&str> = ty.exports(component.engine()).map(|(name, _)| name).collect();
+        let fits = |why: wasmtime::Error| format!("exports an HTTP handler whose type differs from that of `wasi:http`: {why:#}");
+        if exports.iter().any(|name| name.starts_with("wasi:http/handler@0.3.")) {
+            return p3::bindings::ServicePre::new(check::link(component, linker, unknown)?).map(ProxyPre::P3).map_err(fits);
+        }
+        if exports.iter().any(|name| name.starts_with(P2)) {
+            check::refuse_calls_that_trap(component)?;
+            return p2::bindings::ProxyPre::new(check::link(component, linker, unknown)?).map(ProxyPre::P2).map_err(fits);
+        }
+        let exported = if exports.is_empty() { "nothing at all".to_owned() } else { exports.join(", ") };
+        Err(format!("handles no HTTP requests: it exports {exported}, and would have to export `{P3}` or `{P2}`"))
     }
 
     fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {
@@ -188,7 +199,9 @@ impl HttpGuest {
     pub fn with_settings(&self, settings: GuestRun) -> Self {
         let responder = match &self.0.responder {
             Responder::Handler(builds, _) => Responder::of_handler(&self.0.loaded, builds),
-            Responder::Plugin(api) => Responder::Plugin(api.with(api.plugin.with_settings(settings.clone()))),
+            Responder::Plugin(PluginApi { plugin, world }) => {
+                Responder::Plugin(PluginApi { plugin: plugin.with_settings(settings.clone()), world: world.clone() })
+            }
         };
         Self(Arc::new(Shared { responder, settings, ..Shared::clone(&self.0) }))
     }
@@ -317,9 +330,9 @@ impl HttpGuest {
         if request.body().size_hint().lower() > max {
             return Err(Failure::too_large(max));
         }
-        let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
+        let (progress, is_head) = (Progress::new(http_response), request.method() == http::Method::HEAD);
         let grace = disconnect_grace.unwrap_or_else(|| default_grace(request.method()));
-        let request = request.map(|body| LimitedBody::wrap(body, max, http_response, &progress));
+        let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
         let Shared { loaded, turns, departed, .. } = &*self.0;
         let route = if let Callee::Function(_, target) = &callee { target.route() } else { Route::of_request(&request) };
         let limits = RequestLimits { turns, concurrency: http_concurrency, wait: http_wait, response: http_response };
@@ -330,9 +343,7 @@ impl HttpGuest {
         let (sender, head) = oneshot::channel();
         let exchange = Exchange { request, head: sender, progress: Arc::clone(&progress), attendance: Arc::clone(&attendance) };
         let handler = self.start(callee, exchange, call, http_response).await.map_err(|why| Failure::before_call(&why))?;
-        let &(since, limit) = progress.awaited.get_or_init(|| (Instant::now(), http_response));
-        let awaited = Some(AwaitedHead { head, since, limit });
-        let mut attended = Attended { handler, awaited, progress, attendance, guest: self.clone(), grace };
+        let mut attended = Attended { handler, awaited: Some(head), progress, attendance, guest: self.clone(), grace };
         // The grace is for a client that leaves, not for a handler that has broken a limit.
         let (head, body) = self.head(&mut attended, max).await.inspect_err(|_| drop(attended.handler.take()))?.into_parts();
         attended.awaited = None;
@@ -343,10 +354,11 @@ impl HttpGuest {
     /// Waits for the beginning of the response. `max` is the limit of the request's body.
     async fn head(&self, attended: &mut Attended, max: u64) -> Result<Response<WasiBody>, Failure> {
         let without_response = || Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "the handler returned without a response");
-        let Attended { handler, awaited: Some(AwaitedHead { head, since, limit }), progress, .. } = attended else {
+        let Attended { handler, awaited: Some(head), progress, .. } = attended else {
             return Err(without_response());
         };
-        Err(match in_time(*limit, *since, progress, handler.head(head)).await {
+        let limit = progress.http_response;
+        Err(match progress.in_time(handler.head(head)).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if progress.is_too_large.load(Relaxed) => Failure::too_large(max),
             Ok(_) if progress.is_too_slow.load(Relaxed) => Failure::new(
@@ -373,7 +385,7 @@ impl HttpGuest {
                 StatusCode::REQUEST_TIMEOUT,
                 format!("the client sent no part of its request for {limit:?} (`http_response`)"),
             ),
-            Err(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, self.late_response(*limit)),
+            Err(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, self.late_response(limit)),
         })
     }
 
@@ -413,40 +425,6 @@ pub(super) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     outgoing::add_to_linker(linker)?;
     linker.allow_shadowing(false);
     Ok(())
-}
-
-/// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.
-async fn in_time<T>(
-    time: Duration,
-    mut since: Instant,
-    progress: &Progress,
-    head: impl Future<Output = T>,
-) -> Result<T, Elapsed> {
-    let mut head = pin!(head);
-    loop {
-        match (timeout_at(after(since, time), &mut head).await, progress.read_at()) {
-            (Err(_), Some(read)) if read > since => since = read,
-            (head, _) => return head,
-        }
-    }
-}
-
-/// Finds the handler of a component. An error says why it has none.
-fn handler(component: &Component, link: impl FnOnce() -> Result<InstancePre<Host>, String>) -> Result<ProxyPre<Host>, String> {
-    const P3: &str = "wasi:http/handler@0.3.0";
-    const P2: &str = "wasi:http/incoming-handler@0.2";
-    let ty = component.component_type();
-    let exports: Vec<&str> = ty.exports(component.engine()).map(|(name, _)| name).collect();
-    let fits = |why: wasmtime::Error| format!("exports an HTTP handler whose type differs from that of `wasi:http`: {why:#}");
-    if exports.iter().any(|name| name.starts_with("wasi:http/handler@0.3.")) {
-        return p3::bindings::ServicePre::new(link()?).map(ProxyPre::P3).map_err(fits);
-    }
-    if exports.iter().any(|name| name.starts_with(P2)) {
-        check::refuse_calls_that_trap(component)?;
-        return p2::bindings::ProxyPre::new(link()?).map(ProxyPre::P2).map_err(fits);
-    }
-    let exported = if exports.is_empty() { "nothing at all".to_owned() } else { exports.join(", ") };
-    Err(format!("handles no HTTP requests: it exports {exported}, and would have to export `{P3}` or `{P2}`"))
 }
 
 /// Gives the URI the scheme and the host, by which WASI 0.3 tells them to handlers.

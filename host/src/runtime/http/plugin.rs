@@ -59,14 +59,10 @@ pub struct PluginErr;
 pub(super) struct PluginApi {
     pub(super) plugin: Plugin<AnyWorld>,
     /// `None` for those of its present build.
-    world: Option<Arc<[Arc<PluginFunction>]>>,
+    pub(super) world: Option<Arc<[Arc<PluginFunction>]>>,
 }
 
 impl PluginApi {
-    pub(super) fn with(&self, plugin: Plugin<AnyWorld>) -> Self {
-        Self { plugin, world: self.world.clone() }
-    }
-
     /// The function that a request calls.
     pub(super) fn target<B>(&self, request: &Request<B>) -> Result<Target, Failure> {
         let name = percent_decode_str(request.uri().path().trim_start_matches('/')).decode_utf8_lossy();

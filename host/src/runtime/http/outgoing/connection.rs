@@ -19,6 +19,7 @@ use super::frames::{Frames, MAX_ROOM, ROOM};
 use super::open_request::REQUEST_BYTES;
 use crate::account::{Account, charged};
 use crate::runtime::http::HeadLimits;
+use crate::util::link::Link;
 
 /// The version of HTTP that a request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +43,8 @@ impl Version {
 #[derive(Debug)]
 pub(super) struct Connection {
     sender: Sender,
-    closing: CancellationToken,
+    /// Ends the connection at once. hyper would first send what it has buffered, which never ends if the server does not read.
+    pub(super) closing: CancellationToken,
 }
 
 #[derive(Debug)]
@@ -73,7 +75,7 @@ impl Connection {
             builder.max_header_list_size(HeadLimits::ON_THE_WIRE).initial_stream_window_size(REQUEST_BYTES - ROOM);
             // The crate h2 ends a connection whose unread frames take half of this window.
             builder.initial_connection_window_size(4 * MAX_ROOM);
-            let (sender, running) = builder.handshake(TokioIo::new(frames.watch(stream))).await?;
+            let (sender, running) = builder.handshake(TokioIo::new(Link { stream, watcher: Arc::clone(&frames) })).await?;
             tasks.execute(async {
                 tokio::select! { _ = running => {}, () = beside => {} }
             });
@@ -115,11 +117,6 @@ impl Connection {
             Sender::Http1 { sender, .. } => sender.is_ready(),
             Sender::Http2 { sender, .. } => sender.is_ready(),
         }
-    }
-
-    /// Ends the connection at once. hyper would first send what it has buffered, which never ends if the server does not read.
-    pub(super) fn closing(&self) -> &CancellationToken {
-        &self.closing
     }
 }
 

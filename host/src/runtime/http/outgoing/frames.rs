@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 
 use super::open_request::OpenRequest;
-use crate::util::link::{Link, Watcher};
+use crate::util::link::Watcher;
 use crate::util::lock;
 
 /// What the crate h2 keeps for a frame besides its content.
@@ -44,10 +44,6 @@ struct Count {
 }
 
 impl Frames {
-    pub(super) fn watch<S>(self: &Arc<Self>, stream: S) -> Link<S, Arc<Self>> {
-        Link { stream, watcher: Arc::clone(self) }
-    }
-
     /// Notes the next request.
     pub(super) fn begin(&self, request: &Arc<OpenRequest>) {
         let mut count = lock(&self.0);

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use tower_service::Service;
 use wasmtime_wasi_http::{RequestOptions, WasiBody};
 
+use super::client::BoxError;
 use super::open_request::{OpenRequest, Permission};
 use super::read_ahead::Arrival;
 use super::reply::ResponseBody;
@@ -31,8 +32,6 @@ pub type OutgoingBody = WasiBody;
 
 /// The error that a guest gets for its request, such as `OutgoingError::HttpRequestDenied`.
 pub type OutgoingError = wasmtime_wasi_http::Error;
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 type Answer = BoxFuture<'static, Result<Response<WasiBody>, OutgoingError>>;
 

@@ -103,11 +103,6 @@ impl Permission {
         };
         Ok(Self { target: target.clone(), reach, policy: Arc::clone(policy), changes })
     }
-
-    fn check(&self) -> Result<(), Error> {
-        let is_allowed = self.policy.changes() == self.changes || reach(&self.policy.current(), &self.target) >= Some(self.reach);
-        if is_allowed { Ok(()) } else { Err(Error::HttpRequestDenied) }
-    }
 }
 
 impl OpenRequest {
@@ -167,7 +162,9 @@ impl OpenRequest {
 
     /// Refuses to go on if the host was withdrawn.
     pub(super) fn check(&self) -> Result<(), Error> {
-        self.permission.as_ref().map_or(Ok(()), Permission::check)
+        let Some(Permission { target, reach: granted, policy, changes }) = &self.permission else { return Ok(()) };
+        let is_allowed = policy.changes() == *changes || reach(&policy.current(), target) >= Some(*granted);
+        if is_allowed { Ok(()) } else { Err(Error::HttpRequestDenied) }
     }
 
     /// Gives up the wait for a response if the host is withdrawn.
@@ -184,7 +181,7 @@ impl OpenRequest {
         let Some(permission) = &self.permission else { return std::future::pending().await };
         loop {
             let changed = permission.policy.changed();
-            if let Err(why) = permission.check() {
+            if let Err(why) = self.check() {
                 return why;
             }
             changed.await;

@@ -170,7 +170,7 @@ impl Upload {
         }
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    fn is_over(&self) -> bool {
         self.sent().rest.is_none()
     }
 
@@ -269,7 +269,7 @@ impl UploadGuard {
     /// Ends its connection at once.
     pub(super) fn close(&mut self) {
         let Some(lent) = self.connection.take() else { return };
-        lent.connection.closing().cancel();
+        lent.connection.closing.cancel();
         if self.answer == Answer::Missing {
             lent.end_older();
         }
@@ -294,7 +294,7 @@ impl UploadGuard {
         if sent.rest.is_none() {
             return;
         }
-        let (upload, closing) = (self.upload.clone(), self.connection.as_ref().map(|lent| lent.connection.closing().clone()));
+        let (upload, closing) = (self.upload.clone(), self.connection.as_ref().map(|lent| lent.connection.closing.clone()));
         sent.watchdog = Some(AbortOnDropHandle::new(tokio::spawn(async move {
             upload.stalled(Instant::now(), time).await;
             if may_end() {
