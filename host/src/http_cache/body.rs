@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf, Bytes};
 use http_body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, timeout_at};
@@ -59,17 +59,12 @@ impl<B> HttpCacheBody<B> {
 
 /// Divides a body into one for the client, and the task that reads it. The task ends successfully if the body has at most `max` bytes, as many
 /// as `announced`, and ends before the deadline.
-pub(super) fn copy<B>(
+pub(super) fn copy<B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static>(
     body: B,
     announced: Option<u64>,
     max: usize,
     deadline: Instant,
-) -> (HttpCacheBody<B>, impl Future<Output = Collected> + Send)
-where
-    B: Body + Send + 'static,
-    B::Data: Send,
-    B::Error: Into<BoxError>,
-{
+) -> (HttpCacheBody<B>, impl Future<Output = Collected> + Send) {
     let (sender, receiver) = unbounded_channel();
     let left = body.size_hint().exact();
     let collected = collect(Box::pin(body), announced.or(left), max, deadline, sender);
@@ -77,17 +72,13 @@ where
 }
 
 /// The client may be gone: then nothing is sent, and the body is stored all the same.
-async fn collect<B>(
+async fn collect<B: Body<Error: Into<BoxError>>>(
     mut body: Pin<Box<B>>,
     announced: Option<u64>,
     max: usize,
     deadline: Instant,
     client: UnboundedSender<Piece<B>>,
-) -> Collected
-where
-    B: Body,
-    B::Error: Into<BoxError>,
-{
+) -> Collected {
     let send = |piece| drop(client.send(piece));
     let (mut parts, mut size, mut has_trailers) = (Vec::new(), 0_usize, false);
     while !body.is_end_stream() {
@@ -97,7 +88,7 @@ where
         };
         let frame = match frame {
             None => break,
-            Some(Ok(frame)) => frame.map_data(|mut data| data.copy_to_bytes(data.remaining())),
+            Some(Ok(frame)) => as_bytes(frame),
             Some(Err(why)) => {
                 send(Piece::End(Some(why.into())));
                 return Collected::CutOff;
@@ -123,11 +114,11 @@ where
     }
 }
 
-impl<B> Body for HttpCacheBody<B>
-where
-    B: Body,
-    B::Error: Into<BoxError>,
-{
+fn as_bytes(frame: Frame<impl Buf>) -> Frame<Bytes> {
+    frame.map_data(|mut data| data.copy_to_bytes(data.remaining()))
+}
+
+impl<B: Body<Error: Into<BoxError>>> Body for HttpCacheBody<B> {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -136,10 +127,7 @@ where
             let rest = match &mut self.source {
                 Source::Stored(body) => return Poll::Ready(body.take().map(|body| Ok(Frame::data(body)))),
                 Source::Handler(body) => {
-                    let frame = ready!(body.as_mut().poll_frame(context));
-                    let frame = frame.map(|frame| frame.map_err(Into::into));
-                    let bytes = |frame: Frame<B::Data>| frame.map_data(|mut data| data.copy_to_bytes(data.remaining()));
-                    return Poll::Ready(frame.map(|frame| frame.map(bytes)));
+                    return body.as_mut().poll_frame(context).map_ok(as_bytes).map_err(Into::into);
                 }
                 Source::Copied(pieces, left) => match ready!(pieces.poll_recv(context)) {
                     Some(Piece::Frame(frame)) => {

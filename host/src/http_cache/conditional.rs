@@ -3,17 +3,14 @@
 
 use http::HeaderMap;
 use http::header::{
-    AGE, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, DATE, ETAG, HeaderName, IF_MODIFIED_SINCE, IF_NONE_MATCH,
-    IF_RANGE, LAST_MODIFIED,
+    AGE, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, DATE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
+    LAST_MODIFIED,
 };
 
 use super::date;
 use super::directives::members;
 use super::freshness::StoredHead;
 use super::storage::prepare;
-
-/// Headers of the body, which a response without one leaves out.
-const OF_THE_BODY: [HeaderName; 4] = [CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE];
 
 /// Whether the client has this response already.
 pub(super) fn is_unmodified(request: &HeaderMap, response: &HeaderMap) -> bool {
@@ -56,9 +53,7 @@ pub(super) fn revalidate(request: &mut HeaderMap, stored: Option<&HeaderMap>) {
 pub(super) fn confirmed(stored: &StoredHead, mut update: HeaderMap, requested: u64, received: u64) -> StoredHead {
     let age = update.get(AGE).cloned();
     prepare(&mut update, received);
-    for name in OF_THE_BODY {
-        update.remove(name);
-    }
+    without_body(&mut update);
     // The stored tag is that of the stored body. Another one would later confirm this body for a page that has changed.
     if stored.headers.contains_key(ETAG) {
         update.remove(ETAG);
@@ -80,9 +75,9 @@ pub(super) fn confirmed(stored: &StoredHead, mut update: HeaderMap, requested: u
     confirmed
 }
 
-/// Removes what a 304 does not have.
+/// Removes the headers of the body, which a 304 does not have.
 pub(super) fn without_body(headers: &mut HeaderMap) {
-    for name in OF_THE_BODY {
+    for name in [CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE] {
         headers.remove(name);
     }
 }

@@ -77,29 +77,20 @@ impl ResponseDirectives {
 
     fn add(&mut self, name: &[u8], time: Option<u64>) {
         let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-        // `no-cache` and `private` can name headers. Without support for that, they apply to the whole response.
-        if is("no-store") {
-            self.no_store = true;
-        } else if is("private") {
-            self.private = true;
-        } else if is("no-cache") {
-            self.no_cache = true;
-        } else if is("public") {
-            self.public = true;
-        } else if is("must-revalidate") {
-            self.must_revalidate = true;
-        } else if is("proxy-revalidate") {
-            self.proxy_revalidate = true;
-        } else if is("must-understand") {
-            self.must_understand = true;
-        } else if is("s-maxage") {
-            self.s_maxage = Some(Seconds::shortest(self.s_maxage, time));
-        } else if is("max-age") {
-            self.max_age = Some(Seconds::shortest(self.max_age, time));
-        } else if is("stale-while-revalidate") {
-            self.stale_while_revalidate = time.unwrap_or(0);
-        } else if is("stale-if-error") {
-            self.stale_if_error = time.unwrap_or(0);
+        match name {
+            // `no-cache` and `private` can name headers. Without support for that, they apply to the whole response.
+            _ if is("no-store") => self.no_store = true,
+            _ if is("private") => self.private = true,
+            _ if is("no-cache") => self.no_cache = true,
+            _ if is("public") => self.public = true,
+            _ if is("must-revalidate") => self.must_revalidate = true,
+            _ if is("proxy-revalidate") => self.proxy_revalidate = true,
+            _ if is("must-understand") => self.must_understand = true,
+            _ if is("s-maxage") => self.s_maxage = Some(Seconds::shortest(self.s_maxage, time)),
+            _ if is("max-age") => self.max_age = Some(Seconds::shortest(self.max_age, time)),
+            _ if is("stale-while-revalidate") => self.stale_while_revalidate = time.unwrap_or(0),
+            _ if is("stale-if-error") => self.stale_if_error = time.unwrap_or(0),
+            _ => {}
         }
     }
 
@@ -114,23 +105,17 @@ impl RequestDirectives {
         let mut all = Self::default();
         for (name, value) in directives(headers) {
             let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-            let time = value.and_then(seconds);
-            if is("no-store") {
-                all.no_store = true;
-            } else if is("no-cache") {
-                all.no_cache = true;
-            } else if is("only-if-cached") {
-                all.only_if_cached = true;
-            } else if is("max-age") {
-                let time = time.unwrap_or(0);
-                all.max_age = Some(all.max_age.map_or(time, |known| known.min(time)));
-            } else if is("min-fresh") {
-                all.min_fresh = all.min_fresh.max(time.unwrap_or(0));
-            } else if is("max-stale") {
+            let time = value.and_then(seconds).unwrap_or(0);
+            match name {
+                _ if is("no-store") => all.no_store = true,
+                _ if is("no-cache") => all.no_cache = true,
+                _ if is("only-if-cached") => all.only_if_cached = true,
+                _ if is("max-age") => all.max_age = Some(all.max_age.map_or(time, |known| known.min(time))),
+                _ if is("min-fresh") => all.min_fresh = all.min_fresh.max(time),
                 // Without a time, any staleness is accepted.
-                all.max_stale = if value.is_none() { MAX_SECONDS } else { time.unwrap_or(0) };
-            } else if is("stale-if-error") {
-                all.stale_if_error = time.unwrap_or(0);
+                _ if is("max-stale") => all.max_stale = if value.is_none() { MAX_SECONDS } else { time },
+                _ if is("stale-if-error") => all.stale_if_error = time,
+                _ => {}
             }
         }
         all

@@ -24,15 +24,17 @@ use super::lookup::{Answer, Computation, ResponseStore};
 use super::outliving::Outliving;
 use super::request::Plan;
 use super::status::{CacheStatus, ForwardReason};
-use super::storage::{FOR_COOKIE, check_successor, prepare};
+use super::storage::{FOR_COOKIE, check, prepare};
 use super::uri::Target;
 use super::vary::{EntryAddress, Vary};
 use crate::clock::after;
 
-/// The cache and the service behind it, for one request.
-pub(super) struct Exchange<S> {
+/// One request, with the cache and the service behind it.
+pub(super) struct Exchange<S, A> {
     pub(super) store: Arc<ResponseStore>,
     pub(super) handler: S,
+    pub(super) request: Parts,
+    pub(super) body: A,
 }
 
 /// What is needed of a request after the handler has it.
@@ -67,86 +69,74 @@ impl Asked {
 /// A response with a body that may be stored.
 type Cached<B> = Response<HttpCacheBody<B>>;
 
-impl<S> Exchange<S> {
-    /// Answers a request. The futures that call the handler are boxed: they are large, and a hit would copy them too.
-    pub(super) async fn run<A, B>(self, request: Request<A>) -> Result<Cached<B>, S::Error>
-    where
-        S: Service<Request<A>, Response = Response<B>> + Send + 'static,
-        S::Future: Send,
-        S::Error: Send,
-        A: Body + Send + 'static,
-        B: Body + Send + 'static,
-        B::Data: Send,
-        B::Error: Into<BoxError>,
-    {
-        let (parts, body) = request.into_parts();
-        let mut directives = RequestDirectives::of(&parts.headers);
-        if !self.store.options.client_refresh {
+impl<S, A, B> Exchange<S, A>
+where
+    S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Send + 'static,
+    A: Body + Send + 'static,
+    B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
+{
+    /// Answers the request. The futures that call the handler are boxed: they are large, and a hit would copy them too.
+    pub(super) async fn run(self) -> Result<Cached<B>, S::Error> {
+        let Self { store, request, body, .. } = &self;
+        let mut directives = RequestDirectives::of(&request.headers);
+        if !store.options.client_refresh {
             directives = RequestDirectives { no_cache: false, max_age: None, min_fresh: 0, ..directives };
         }
         let has_body = !body.is_end_stream() && body.size_hint().exact() != Some(0);
-        let plan = Plan::of(&parts, has_body, &directives);
+        let plan = Plan::of(request, has_body, &directives);
         let bypass = |why| CacheStatus::forwarded(ForwardReason::Bypass, Some(why));
-        let (target, shares) = match (plan, Target::of(&parts, &self.store.ignored)) {
-            (Plan::Bypass(why), _) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass(why))).await,
-            (_, None) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass("host"))).await,
+        let (target, shares) = match (plan, Target::of(request, &store.ignored)) {
+            (Plan::Bypass(why), _) => return Box::pin(self.forward(bypass(why))).await,
+            (_, None) => return Box::pin(self.forward(bypass("host"))).await,
             (Plan::Invalidate, Some(target)) => {
-                return Outliving::new(Arc::clone(&self.store), |_| (), self.change(Request::from_parts(parts, body), target))
-                    .await;
+                return Outliving::new(Arc::clone(store), |_| (), self.change(target)).await;
             }
             (Plan::Read, Some(target)) => (target, false),
             (Plan::Share, Some(target)) => (target, true),
         };
         // Without a runtime, nobody could wait for a response or store it.
         if Handle::try_current().is_err() {
-            return Box::pin(self.forward(Request::from_parts(parts, body), bypass("runtime"))).await;
+            return Box::pin(self.forward(bypass("runtime"))).await;
         }
-        let place = EntryAddress::first(target, parts.headers.contains_key(AUTHORIZATION));
-        match self.store.find(&parts, &directives, place, shares).await {
-            Answer::Stored(stored) => Ok(self.store.respond(&parts.method, &parts.headers, stored)),
+        let place = EntryAddress::first(target, request.headers.contains_key(AUTHORIZATION));
+        match store.find(request, &directives, place, shares).await {
+            Answer::Stored(stored) => Ok(store.respond(&request.method, &request.headers, stored)),
             Answer::Compute(claim) => {
-                let stale = claim.stale_for(&parts.headers).filter(|stale| self.store.serves_meanwhile(stale, &directives));
-                let response = stale.map(|stale| self.store.respond(&parts.method, &parts.headers, stale.clone()));
-                let asked = Asked { has_client: response.is_none(), ..Asked::new(&parts, claim.why, self.store.now()) };
-                let (store, limit) = (Arc::clone(&self.store), claim.vacancy.renewal_limit());
-                let computing =
-                    Outliving::new(store, limit, self.compute(asked, Request::from_parts(parts, body), directives, *claim));
+                let stale = claim.stale_for(&request.headers).filter(|stale| store.serves_meanwhile(stale, &directives));
+                let response = stale.map(|stale| store.respond(&request.method, &request.headers, stale.clone()));
+                let asked = Asked { has_client: response.is_none(), ..Asked::new(request, claim.why, store.now()) };
+                let (store, limit) = (Arc::clone(store), claim.vacancy.renewal_limit());
+                let computing = Outliving::new(store, limit, self.compute(asked, directives, *claim));
                 // If this client has an answer already, the handler goes on without it.
                 if let Some(response) = response { Ok(response) } else { computing.await }
             }
-            Answer::Confirm(stored) => Box::pin(self.confirm(parts, body, stored)).await,
+            Answer::Confirm(stored) => Box::pin(self.confirm(stored)).await,
             Answer::Forward { .. } if directives.only_if_cached => {
                 let mut response = Response::new(HttpCacheBody::stored(Bytes::new()));
                 *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
-                self.store.label(&mut response, CacheStatus::Missing);
+                store.label(&mut response, CacheStatus::Missing);
                 Ok(response)
             }
             Answer::Forward { why, detail } => {
                 let detail = detail.or(directives.no_store.then_some("no-store"));
-                Box::pin(self.forward(Request::from_parts(parts, body), CacheStatus::forwarded(why, detail))).await
+                Box::pin(self.forward(CacheStatus::forwarded(why, detail))).await
             }
         }
     }
 
     /// Has the handler answer, and changes nothing.
-    async fn forward<A, B>(self, request: Request<A>, status: CacheStatus) -> Result<Cached<B>, S::Error>
-    where
-        S: Service<Request<A>, Response = Response<B>>,
-    {
+    async fn forward(self, status: CacheStatus) -> Result<Cached<B>, S::Error> {
         self.store.metrics.count(status);
-        let mut response = call(self.handler, request).await?.map(HttpCacheBody::of_handler);
+        let mut response = call(self.handler, Request::from_parts(self.request, self.body)).await?.map(HttpCacheBody::of_handler);
         self.store.show(&mut response, status);
         Ok(response)
     }
 
     /// Has the handler answer an unsafe request, and ends the stored responses that it may have changed.
-    async fn change<A, B>(self, request: Request<A>, target: Target) -> Result<Cached<B>, S::Error>
-    where
-        S: Service<Request<A>, Response = Response<B>>,
-    {
+    async fn change(self, target: Target) -> Result<Cached<B>, S::Error> {
         let store = Arc::clone(&self.store);
         let change = PendingChange::begin(Arc::clone(&store), target.key.clone());
-        let response = self.forward(request, CacheStatus::forwarded(ForwardReason::Method, None)).await?;
+        let response = self.forward(CacheStatus::forwarded(ForwardReason::Method, None)).await?;
         let changed = if may_have_changed(&response) { target.changed(response.headers(), &store.ignored) } else { Vec::new() };
         // Before the client has the response, so that it never reads what it has replaced.
         change.end(changed).await;
@@ -154,11 +144,8 @@ impl<S> Exchange<S> {
     }
 
     /// Asks the handler whether this client may have a stored response. Changes nothing.
-    async fn confirm<A, B>(self, mut request: Parts, body: A, stored: StoredResponse) -> Result<Cached<B>, S::Error>
-    where
-        S: Service<Request<A>, Response = Response<B>>,
-    {
-        let Self { store, handler } = self;
+    async fn confirm(self, stored: StoredResponse) -> Result<Cached<B>, S::Error> {
+        let Self { store, handler, mut request, body } = self;
         let asked = Asked::new(&request, ForwardReason::Stale, store.now());
         revalidate(&mut request.headers, Some(&stored.head.headers));
         let (head, body) = call(handler, Request::from_parts(request, body)).await?.into_parts();
@@ -170,20 +157,8 @@ impl<S> Exchange<S> {
     }
 
     /// Has the handler answer for all requests that wait for this response.
-    async fn compute<A, B>(
-        self,
-        asked: Asked,
-        mut request: Request<A>,
-        directives: RequestDirectives,
-        mut claim: Computation,
-    ) -> Result<Cached<B>, S::Error>
-    where
-        S: Service<Request<A>, Response = Response<B>>,
-        B: Body + Send + 'static,
-        B::Data: Send,
-        B::Error: Into<BoxError>,
-    {
-        let Self { store, handler } = self;
+    async fn compute(self, asked: Asked, directives: RequestDirectives, mut claim: Computation) -> Result<Cached<B>, S::Error> {
+        let (store, handler, mut request) = (self.store, self.handler, Request::from_parts(self.request, self.body));
         if claim.stale.is_some() {
             claim.vacancy.limit_stale(claim.serves_for(asked.time));
         }
@@ -198,22 +173,23 @@ impl<S> Exchange<S> {
             store.give_up(claim, &asked, Vary::Anything, true);
             return Ok(store.respond_to(&asked, stale, asked.status(status, Err("stale-if-error"))));
         }
-        let (head, body) = match response {
-            Ok(response) => response.into_parts(),
+        let response = match response {
+            Ok(response) => response,
             Err(why) => {
                 store.give_up(claim, &asked, Vary::On(Vec::new()), true);
                 return Err(why);
             }
         };
-        if head.status == StatusCode::NOT_MODIFIED
+        if response.status() == StatusCode::NOT_MODIFIED
             && let Some(stale) = claim.stale_for(&asked.headers)
         {
             claim.vacancy.note_older_data();
-            let stored =
-                StoredResponse { head: confirmed(&stale.head, head.headers, asked.time, received), body: stale.body.clone() };
+            let (update, _body) = response.into_parts();
+            let head = confirmed(&stale.head, update.headers, asked.time, received);
+            let stored = StoredResponse { head, body: stale.body.clone() };
             return Ok(store.keep_confirmed(&asked, claim, stored).await);
         }
-        Ok(store.keep(&asked, claim, head, body, received).await)
+        Ok(store.keep(&asked, claim, response, received).await)
     }
 }
 
@@ -225,24 +201,16 @@ async fn call<S: Service<R>, R>(mut service: S, request: R) -> Result<S::Respons
 
 impl ResponseStore {
     /// Passes a response of the handler on, and stores it if it can be shared.
-    async fn keep<B>(
-        self: &Arc<Self>,
-        asked: &Asked,
-        claim: Computation,
-        head: response::Parts,
-        body: B,
-        received: u64,
-    ) -> Cached<B>
+    async fn keep<B>(self: &Arc<Self>, asked: &Asked, claim: Computation, response: Response<B>, received: u64) -> Cached<B>
     where
-        B: Body + Send + 'static,
-        B::Data: Send,
-        B::Error: Into<BoxError>,
+        B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
     {
+        let (head, body) = response.into_parts();
         let announced = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let size = announced.unwrap_or_else(|| body.size_hint().lower());
         let has_failed = head.status.is_server_error() || head.status == StatusCode::TOO_MANY_REQUESTS;
         let has_page = claim.has_page(received);
-        let storable = match check_successor(&asked.headers, head.status, &head.headers, received, has_page) {
+        let storable = match check(&asked.headers, head.status, &head.headers, received, has_page) {
             Err(_) if head.status.is_server_error() => Err("error"),
             Ok(_) if size > self.max_body as u64 => Err("size"),
             storable => storable,
@@ -271,8 +239,7 @@ impl ResponseStore {
     /// Answers with a stored response that the handler has confirmed, and stores it with its new headers if it can still be shared.
     async fn keep_confirmed<B>(self: &Arc<Self>, asked: &Asked, claim: Computation, stored: StoredResponse) -> Cached<B> {
         let StoredResponse { head, body } = stored.clone();
-        let kept = match check_successor(&asked.headers, head.status, &head.headers, head.received, claim.has_page(head.received))
-        {
+        let kept = match check(&asked.headers, head.status, &head.headers, head.received, claim.has_page(head.received)) {
             Ok(storable) => {
                 let response = Shareable { head, storable, began: asked.began };
                 let claim = self.place_of(claim, &asked.headers, &response).await.ok_or("vary");

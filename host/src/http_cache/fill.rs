@@ -41,18 +41,6 @@ struct Times {
 }
 
 impl Times {
-    /// Those of a response that took this long to make; `None` if it can serve nobody.
-    fn of(head: &StoredHead, took: u64, now: u64) -> Option<Self> {
-        match head.keep(now) {
-            _ if head.needs_confirmation() => Some(PASS),
-            Some(Keep { fresh, total, .. }) => Some(Self {
-                due: Duration::from_millis(fresh).max(FOR_WAITERS.due),
-                kept: Duration::from_millis(total).max(FOR_WAITERS.kept),
-            }),
-            None => head.was_fresh_before(took).then_some(FOR_WAITERS),
-        }
-    }
-
     fn of_pass(has_failed: bool) -> Self {
         if has_failed { PASS_AFTER_FAILURE } else { PASS }
     }
@@ -67,8 +55,16 @@ pub(super) struct Shareable {
 }
 
 impl Shareable {
+    /// `None` if it can serve nobody.
     fn times(&self, now: u64) -> Option<Times> {
-        Times::of(&self.head, millis(self.began.elapsed()), now)
+        match self.head.keep(now) {
+            _ if self.head.needs_confirmation() => Some(PASS),
+            Some(Keep { fresh, total, .. }) => Some(Times {
+                due: Duration::from_millis(fresh).max(FOR_WAITERS.due),
+                kept: Duration::from_millis(total).max(FOR_WAITERS.kept),
+            }),
+            None => self.head.was_fresh_before(millis(self.began.elapsed())).then_some(FOR_WAITERS),
+        }
     }
 }
 
@@ -238,7 +234,7 @@ impl ResponseStore {
     /// Leaves the former response to everybody else, for as long as it can be served. False if it cannot.
     async fn leave(&self, claim: &Computation, has_failed: bool) -> bool {
         let (Some(StoredResponse { head, body }), now) = (&claim.stale, self.now()) else { return false };
-        let Keep { fresh, stale, total } = head.keep(now).unwrap_or(Keep { fresh: 0, stale: 0, total: 0 });
+        let Keep { fresh, stale, total } = head.keep(now).unwrap_or_default();
         let served = fresh.saturating_add(stale.max(if has_failed { head.error_time_left(now) } else { 0 }));
         if served == 0 {
             return false;

@@ -7,7 +7,7 @@ use http::header::{AGE, DATE, ETAG, EXPIRES, LAST_MODIFIED};
 use http::{HeaderMap, StatusCode};
 
 use super::date;
-use super::directives::{MAX_SECONDS, RequestDirectives, ResponseDirectives, Seconds, members, seconds};
+use super::directives::{MAX_SECONDS, RequestDirectives, ResponseDirectives, members, seconds};
 
 /// The head of a stored response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(super) enum Reuse {
 }
 
 /// For how long the store keeps a response, in milliseconds from now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Keep {
     /// How long it is fresh.
     pub(super) fresh: u64,
@@ -98,7 +98,7 @@ impl StoredHead {
         }
         let staleness = age.saturating_sub(lifetime);
         let revalidating = staleness < stale_time(&directives);
-        let failed = now < self.retry_at && staleness < error_time(&directives);
+        let failed = now < self.retry_at && staleness < millis(directives.stale_if_error);
         // `s-maxage` forbids what a client accepts, and not what the response itself allows.
         let accepted = directives.s_maxage.is_none() && staleness < millis(request.max_stale);
         if !directives.forbids_stale() && !unwanted && (revalidating || failed || accepted) {
@@ -112,7 +112,7 @@ impl StoredHead {
         let directives = self.directives();
         let staleness = self.age(now).saturating_sub(self.lifetime(&directives));
         let accepted = if directives.s_maxage.is_none() { millis(request.stale_if_error) } else { 0 };
-        !directives.forbids_stale() && staleness < error_time(&directives).max(accepted)
+        !directives.forbids_stale() && staleness < millis(directives.stale_if_error).max(accepted)
     }
 
     /// For how long to keep the response; `None` if it can never be served.
@@ -146,7 +146,7 @@ impl StoredHead {
     pub(super) fn error_time_left(&self, now: u64) -> u64 {
         let directives = self.directives();
         let staleness = self.age(now).saturating_sub(self.lifetime(&directives));
-        if directives.forbids_stale() { 0 } else { error_time(&directives).saturating_sub(staleness).min(MAX_KEPT) }
+        if directives.forbids_stale() { 0 } else { millis(directives.stale_if_error).saturating_sub(staleness).min(MAX_KEPT) }
     }
 
     fn lifetime(&self, directives: &ResponseDirectives) -> u64 {
@@ -165,10 +165,6 @@ fn stale_time(directives: &ResponseDirectives) -> u64 {
     if directives.forbids_stale() { 0 } else { millis(directives.stale_while_revalidate) }
 }
 
-fn error_time(directives: &ResponseDirectives) -> u64 {
-    millis(directives.stale_if_error)
-}
-
 pub(super) fn has_validator(headers: &HeaderMap) -> bool {
     headers.contains_key(ETAG) || headers.contains_key(LAST_MODIFIED)
 }
@@ -183,11 +179,6 @@ pub(super) fn lifetime(headers: &HeaderMap, directives: &ResponseDirectives, rec
     // An invalid date, such as 0, is in the past.
     let expires = date::read(headers, EXPIRES).unwrap_or(0);
     Some(expires.saturating_sub(date::read(headers, DATE).unwrap_or(received / 1000)).min(MAX_SECONDS))
-}
-
-/// Whether `s-maxage` has a valid time.
-pub(super) fn has_valid_s_maxage(directives: &ResponseDirectives) -> bool {
-    matches!(directives.s_maxage, Some(Seconds::Valid(_)))
 }
 
 /// The age of a response when it was received, in milliseconds (RFC 9111, section 4.2.3).

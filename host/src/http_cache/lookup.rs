@@ -20,12 +20,11 @@ use super::uri::IgnoredParameters;
 use super::vary::EntryAddress;
 use crate::cache::contract::{self, GetOptions, LookupOptions};
 use crate::cache::{Cache, Found, Vacancy};
-use crate::clock::Wait;
-use crate::clock::after;
+use crate::clock::{Wait, after};
 use crate::error::Error;
 
 /// The cache of a layer, which all its services share.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct ResponseStore {
     pub(super) cache: Cache,
     pub(super) options: HttpCacheOptions,
@@ -76,19 +75,14 @@ impl ResponseStore {
         self.cache.store_now()
     }
 
-    /// Does something that the client does not wait for.
-    pub(super) fn in_background<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, work: impl FnOnce(Arc<Self>) -> F) {
-        self.cache.spawn(work(Arc::clone(self)).in_current_span());
-    }
-
-    /// The same with a claim, which ends even if the task stands still.
+    /// Does something with a claim that the client does not wait for. The claim ends even if the task stands still.
     pub(super) fn answer_in_background<F: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         claim: Computation,
         work: impl FnOnce(Arc<Self>, Computation) -> F,
     ) {
         claim.vacancy.renewal_limit()(self.options.max_wait);
-        self.in_background(|store| work(store, claim));
+        self.cache.spawn(work(Arc::clone(self), claim).in_current_span());
     }
 
     /// Finds the response for a request. If there is none and the response is to be shared, one request gets it for all.
@@ -166,9 +160,8 @@ impl ResponseStore {
     /// Reads an entry. Only a request whose response can be shared is to compute it if it is missing. `None` after the deadline.
     async fn read(&self, place: &EntryAddress, shares: bool, deadline: Instant) -> Result<Option<Found<Bytes>>, Error> {
         if !shares {
-            return Ok(Some(
-                Box::pin(self.value_of(&place.key, place.content.as_deref())).await?.map_or(Found::Busy, Found::Hit),
-            ));
+            let value = Box::pin(self.value_of(&place.key, place.content.as_deref())).await?;
+            return Ok(Some(value.map_or(Found::Busy, Found::Hit)));
         }
         let options = LookupOptions { content: place.content.as_deref(), wait: Wait::Forever, tags: &[] };
         let lookup = contract::lookup(&self.cache, slice::from_ref(&place.key), options, |_, value| Ok(value));

@@ -68,6 +68,9 @@ mod vary;
 pub use body::{BoxError, HttpCacheBody};
 pub use options::HttpCacheOptions;
 
+/// The room that the head of a response has in its entry.
+const HEAD_ROOM: usize = 64 << 10;
+
 /// Puts a cache in front of services. Cheap to clone; the clones share the cache.
 #[derive(Debug, Clone)]
 pub struct HttpCacheLayer {
@@ -96,7 +99,7 @@ impl HttpCacheLayer {
     /// pin these to something else.
     pub fn open(caches: &Caches, name: &str, options: HttpCacheOptions) -> Result<Self, Error> {
         let cache = caches.responses(name).near(options.near).open()?;
-        let max_body = options.largest_body(cache.limits());
+        let max_body = options.max_body.min(cache.limits().value_bytes.saturating_sub(HEAD_ROOM));
         let metrics = Arc::new(Metrics::new(if caches.is_in_metrics(name) { name } else { "other" }));
         let ignored = IgnoredParameters::default();
         Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body, ignored, metrics }) })
@@ -106,10 +109,8 @@ impl HttpCacheLayer {
     /// all that begin so. The handler does not get them with a request whose response may be for all.
     #[must_use]
     pub fn ignore_parameters(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let ResponseStore { cache, options, max_body, metrics, .. } = &*self.store;
         let ignored = IgnoredParameters(names.into_iter().map(Into::into).collect());
-        let (cache, metrics) = (cache.clone(), Arc::clone(metrics));
-        Self { store: Arc::new(ResponseStore { cache, options: *options, max_body: *max_body, ignored, metrics }) }
+        Self { store: Arc::new(ResponseStore { ignored, ..ResponseStore::clone(&self.store) }) }
     }
 
     /// The cache that has the responses, for tools that count or compare its entries. Their format is not stable.
@@ -124,26 +125,6 @@ impl HttpCacheLayer {
     pub fn is_response(value: &Bytes) -> bool {
         matches!(Entry::read(value), Entry::Response(_))
     }
-
-    /// Ends all stored responses that have this tag in their header `Cache-Tag` or `Surrogate-Key`, with one request to the store. Once this
-    /// returns, no process serves them. Returns false if there can be none.
-    ///
-    /// # Errors
-    /// [`Invalid::Purge`](crate::error::Invalid::Purge) for a text that cannot be a tag in those headers, and those of
-    /// [`Cache::invalidate_tag`](crate::Cache::invalidate_tag). After an outage, this process repeats the purge.
-    pub async fn purge_tag(&self, tag: &str) -> Result<bool, Error> {
-        self.store.purge_tag(tag).await
-    }
-
-    /// Ends all stored responses to a URI, such as `https://example.com/books?page=2`, in both schemes and all its spellings. The host is
-    /// the one that clients use, with the port unless that is the default.
-    ///
-    /// # Errors
-    /// [`Invalid::Purge`](crate::error::Invalid::Purge) for a URI that can match nothing, such as a path without a host, and those of
-    /// [`Cache::delete`](crate::Cache::delete). After an outage, this process repeats the purge.
-    pub async fn purge(&self, uri: &str) -> Result<(), Error> {
-        self.store.purge(uri).await
-    }
 }
 
 impl<S> Layer<S> for HttpCacheLayer {
@@ -156,13 +137,9 @@ impl<S> Layer<S> for HttpCacheLayer {
 
 impl<S, A, B> Service<Request<A>> for HttpCache<S>
 where
-    S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
-    S::Future: Send,
-    S::Error: Send,
+    S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Clone + Send + 'static,
     A: Body + Send + 'static,
-    B: Body + Send + 'static,
-    B::Data: Send,
-    B::Error: Into<BoxError>,
+    B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
 {
     type Response = Response<HttpCacheBody<B>>;
     type Error = S::Error;
@@ -174,10 +151,10 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        let exchange = Exchange { store: Arc::clone(&self.store), handler: self.service.clone() };
-        let (cache, method) = (&self.store.cache, request.method().as_str());
+        let (store, handler, (request, body)) = (Arc::clone(&self.store), self.service.clone(), request.into_parts());
+        let (cache, method) = (&self.store.cache, request.method.as_str());
         let span = tracing::debug_span!("http_cache", cache = cache.name(), method, tenant = cache.tenant());
-        Box::pin(exchange.run(request).instrument(span))
+        Box::pin(Exchange { store, handler, request, body }.run().instrument(span))
     }
 }
 

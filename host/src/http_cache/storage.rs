@@ -7,8 +7,8 @@ use http::header::{
 use http::{HeaderMap, StatusCode};
 
 use super::date;
-use super::directives::{RequestDirectives, ResponseDirectives, members};
-use super::freshness::{has_valid_s_maxage, has_validator, is_failure, lifetime};
+use super::directives::{RequestDirectives, ResponseDirectives, Seconds, members};
+use super::freshness::{has_validator, is_failure, lifetime};
 use super::vary::Vary;
 use crate::names::check_tags;
 
@@ -56,12 +56,14 @@ const HOP_BY_HOP: [HeaderName; 9] = [
 const CACHE_TAG: HeaderName = HeaderName::from_static("cache-tag");
 const SURROGATE_KEY: HeaderName = HeaderName::from_static("surrogate-key");
 
-/// Checks whether the response to a GET can be given to others. If not, the error is one word for the reason.
+/// Checks whether the response to a GET can be given to others. If not, the error is one word for the reason. `has_page` is
+/// whether it would take the place of a page which others are still served.
 pub(super) fn check(
     request: &HeaderMap,
     status: StatusCode,
     headers: &HeaderMap,
     received: u64,
+    has_page: bool,
 ) -> Result<Storable, &'static str> {
     let directives = ResponseDirectives::of(headers);
     let is_unknown = status.canonical_reason().is_none();
@@ -98,7 +100,12 @@ pub(super) fn check(
     if request.contains_key(COOKIE) && !allows_cookies {
         return Err(FOR_COOKIE);
     }
-    Ok(Storable { varies_on, tags: tags(headers).ok_or("tags")?, allows_cookies })
+    match tags(headers).ok_or("tags")? {
+        // The request of one client may have caused these.
+        _ if has_page && is_failure(status) => Err("error"),
+        _ if has_page && directives.no_cache => Err("no-cache"),
+        tags => Ok(Storable { varies_on, tags, allows_cookies }),
+    }
 }
 
 /// Whether a stored response can answer this request. A client with a cookie may have another page than a client without one.
@@ -115,23 +122,7 @@ fn allows_cookies(headers: &HeaderMap) -> bool {
 
 /// Whether a response says that it is for all clients. The RFC also counts `must-revalidate`, which personal pages often have.
 fn is_public(directives: &ResponseDirectives) -> bool {
-    directives.public || has_valid_s_maxage(directives)
-}
-
-/// The same for a response that may take the place of a page which others are still served.
-pub(super) fn check_successor(
-    request: &HeaderMap,
-    status: StatusCode,
-    headers: &HeaderMap,
-    received: u64,
-    has_page: bool,
-) -> Result<Storable, &'static str> {
-    match check(request, status, headers, received)? {
-        // The request of one client may have caused these.
-        _ if has_page && is_failure(status) => Err("error"),
-        _ if has_page && ResponseDirectives::of(headers).no_cache => Err("no-cache"),
-        storable => Ok(storable),
-    }
+    directives.public || matches!(directives.s_maxage, Some(Seconds::Valid(_)))
 }
 
 /// The tags of a response; `None` if there are too many, or if one is too long. Then a purge could miss the response.

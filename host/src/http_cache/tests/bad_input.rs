@@ -83,7 +83,7 @@ proptest! {
         let [requested, received, now, later] = times;
         let status = StatusCode::from_u16(status).unwrap();
         let directives = RequestDirectives::of(&asked);
-        let _ = check(&asked, status, &sent, received);
+        let _ = check(&asked, status, &sent, received, false);
         let mut headers = sent.clone();
         prepare(&mut headers, received);
         let mut head = StoredHead::new(status, sent.clone(), requested, received);
