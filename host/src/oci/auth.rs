@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Method};
 use http_auth::ChallengeParser;
 use serde_json::Value;
 use url::Url;
 
 use super::client::Request;
-use super::transport::{self, Body, Transport};
+use super::transport::{self, Transport};
 use super::{Login, Registry, faults};
 use crate::error::RegistryFault;
 use crate::units::show_time;
@@ -54,7 +54,7 @@ impl Challenge {
     }
 }
 
-enum Credentials {
+pub(super) enum Credentials {
     /// They are read at the first challenge, because a helper program can be slow, or ask its user.
     Unread,
     Missing,
@@ -73,7 +73,7 @@ pub(super) struct Auth {
     /// All that the transfer needs, so that one token is enough.
     scope: String,
     read_time: Duration,
-    credentials: Credentials,
+    pub(super) credentials: Credentials,
     answer: Option<Answer>,
 }
 
@@ -88,19 +88,11 @@ impl Auth {
         !matches!(self.credentials, Credentials::Unread)
     }
 
-    pub(super) fn has_no_credentials(&self) -> bool {
-        matches!(self.credentials, Credentials::Missing)
-    }
-
-    pub(super) fn has_unreadable_credentials(&self) -> bool {
-        matches!(self.credentials, Credentials::Unreadable(_))
-    }
-
     /// Adds the answer to the latest challenge. The request has to be one for the registry itself.
     pub(super) fn authorize(&self, request: Request) -> Request {
         match &self.answer {
             Some(Answer::Password(login)) => request.basic_auth(&login.user, &login.password),
-            Some(Answer::Token(token)) => request.bearer_auth(token),
+            Some(Answer::Token(token)) => request.header(AUTHORIZATION, format!("Bearer {token}")),
             None => request,
         }
     }
@@ -151,12 +143,11 @@ impl Auth {
 
     /// No error repeats the body of the answer, which can contain a secret.
     async fn get_token(&self, wanted: &TokenRequest, login: &Login, transport: &Transport) -> Result<String, RegistryFault> {
-        let (request, body) = self.token_request(wanted, login)?;
-        let response = transport.send(request, body).await.map_err(|fault| match fault {
+        let response = transport.send(self.token_request(wanted, login)?).await.map_err(|fault| match fault {
             RegistryFault::Unreachable(why) => RegistryFault::Unreachable(format!("its host for tokens, {why}")),
             other => other,
         })?;
-        let (status, host) = (response.status(), format!("its host for tokens, {},", faults::host(response.url())));
+        let (status, host) = (response.status, format!("its host for tokens, {},", faults::host(&response.url)));
         let text = format!("{host} answers with the status {status}");
         match status.as_u16() {
             200..300 => {}
@@ -171,7 +162,7 @@ impl Auth {
         token.map(str::to_owned).ok_or_else(|| faults::misbehaves(format!("{host} sends no valid token")))
     }
 
-    fn token_request(&self, wanted: &TokenRequest, login: &Login) -> Result<(Request, Body), RegistryFault> {
+    fn token_request(&self, wanted: &TokenRequest, login: &Login) -> Result<Request, RegistryFault> {
         let mut url = Url::parse(&wanted.realm).map_err(|_| faults::misbehaves("its challenge names no host for tokens"))?;
         let mut scopes = vec![self.scope.as_str()];
         scopes.extend(wanted.scopes.split_whitespace().filter(|scope| !covers(&self.scope, scope)));
@@ -179,8 +170,7 @@ impl Auth {
         if login.identity_token.is_empty() {
             url.query_pairs_mut().extend_pairs(scopes.iter().map(|scope| ("scope", scope))).extend_pairs(service);
             let request = Request::new(Method::GET, url);
-            let request = if login.has_password() { request.basic_auth(&login.user, &login.password) } else { request };
-            return Ok((request, Body::Ordinary));
+            return Ok(if login.has_password() { request.basic_auth(&login.user, &login.password) } else { request });
         }
         // A form has the encoding of a query.
         let mut form = url.clone();
@@ -191,7 +181,7 @@ impl Auth {
             ("scope", &scopes.join(" ")),
         ]);
         let request = Request::new(Method::POST, url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        Ok((request.body(form.query().unwrap_or_default().to_owned()), Body::Secret))
+        Ok(Request { body: form.query().unwrap_or_default().to_owned().into(), has_secret_body: true, ..request })
     }
 }
 

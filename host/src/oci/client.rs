@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use http::header::{ACCEPT, AUTHORIZATION, PROXY_AUTHORIZATION, USER_AGENT};
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy;
@@ -51,11 +51,15 @@ pub(super) struct Request {
     pub(super) url: Url,
     pub(super) headers: Vec<(HeaderName, String)>,
     pub(super) body: Bytes,
+    /// Whether the body must not follow a redirect to another host. The header `Authorization` never does.
+    pub(super) has_secret_body: bool,
 }
 
 pub(super) struct Response {
-    url: Url,
-    inner: http::Response<Incoming>,
+    pub(super) url: Url,
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Incoming,
 }
 
 /// A request that got no response.
@@ -78,15 +82,16 @@ impl Client {
         let malformed = || Unanswered { fault: faults::misbehaves("it names a malformed address"), is_cut_off: false };
         let (message, url) = (self.message(request).ok_or_else(malformed)?, &request.url);
         let proxy = self.proxies.intercept(message.uri());
-        let inner = self.pool.request(message).await.map_err(|why| Unanswered {
+        let response = self.pool.request(message).await.map_err(|why| Unanswered {
             fault: proxy
                 .map_or_else(|| faults::of_connection(&why, url), |it| faults::of_proxied_connection(&why, url, it.uri())),
             is_cut_off: !why.is_connect() && faults::is_cut_off(&why),
         })?;
-        Ok(Response { url: url.clone(), inner })
+        let (head, body) = response.into_parts();
+        Ok(Response { url: url.clone(), status: head.status, headers: head.headers, body })
     }
 
-    fn message(&self, Request { method, url, headers, body }: &Request) -> Option<http::Request<Full<Bytes>>> {
+    fn message(&self, Request { method, url, headers, body, .. }: &Request) -> Option<http::Request<Full<Bytes>>> {
         let uri: Uri = url.as_str().parse().ok().filter(|_| matches!(url.scheme(), "http" | "https"))?;
         let mut all = own_headers();
         for (name, value) in headers {
@@ -115,7 +120,7 @@ impl Request {
         let (user, password) = (decoded(url.username()), decoded(url.password().unwrap_or_default()));
         // These fail only for a URL that cannot have credentials.
         let _ = (url.set_username(""), url.set_password(None));
-        let request = Self { method, url, headers: Vec::new(), body: Bytes::new() };
+        let request = Self { method, url, headers: Vec::new(), body: Bytes::new(), has_secret_body: false };
         if user.is_empty() && password.is_empty() { request } else { request.basic_auth(&user, &password) }
     }
 
@@ -126,35 +131,6 @@ impl Request {
 
     pub(super) fn basic_auth(self, user: &str, password: &str) -> Self {
         self.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
-    }
-
-    pub(super) fn bearer_auth(self, token: &str) -> Self {
-        self.header(AUTHORIZATION, format!("Bearer {token}"))
-    }
-
-    pub(super) fn body(self, body: impl Into<Bytes>) -> Self {
-        Self { body: body.into(), ..self }
-    }
-}
-
-impl Response {
-    pub(super) fn url(&self) -> &Url {
-        &self.url
-    }
-
-    pub(super) fn status(&self) -> StatusCode {
-        self.inner.status()
-    }
-
-    pub(super) fn headers(&self) -> &HeaderMap {
-        self.inner.headers()
-    }
-
-    /// The next part of the body; `None` at its end.
-    pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, RegistryFault> {
-        let frame = self.inner.frame().await.transpose().map_err(|why| faults::of_connection(&why, &self.url))?;
-        // Trailers come last.
-        Ok(frame.and_then(|frame| frame.into_data().ok()))
     }
 }
 

@@ -7,12 +7,12 @@ use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use url::Url;
 
-use super::auth::{Auth, Challenge};
+use super::auth::{Auth, Challenge, Credentials};
 use super::client::{Request, Response};
 use super::layout::{ACCEPTED, Layer, MANIFEST, MAX_MANIFEST};
 use super::reference::parse_digest;
 use super::registries::Progress;
-use super::transport::{self, Body, Transport};
+use super::transport::{self, Transport};
 use super::{Reference, Registry, faults};
 use crate::component_info::ComponentDigest;
 use crate::error::{Error, RegistryFault, Unavailable, UnavailableReason};
@@ -119,7 +119,8 @@ impl Session {
     }
 
     async fn put(&mut self, url: Url, media_type: &str, bytes: Bytes) -> Result<(), RegistryFault> {
-        match self.send(Method::PUT, url, &|put| put.header(CONTENT_TYPE, media_type).body(bytes.clone())).await?.status() {
+        let complete = |put: Request| Request { body: bytes.clone(), ..put.header(CONTENT_TYPE, media_type) };
+        match self.send(Method::PUT, url, &complete).await?.status {
             StatusCode::CREATED => Ok(()),
             other => Err(faults::misbehaves(format!("it answers an upload with the status {other}, not 201"))),
         }
@@ -136,49 +137,49 @@ impl Session {
             let request = complete(Request::new(method.clone(), url.clone()));
             if this.is_registry(&url) { this.auth.authorize(request) } else { request }
         };
-        let mut response = self.transport.send(request(self), Body::Ordinary).await?;
+        let mut response = self.transport.send(request(self)).await?;
         if let Some(challenge) = self.find_challenge(&response).await {
             match self.auth.answer(challenge, &self.transport).await {
-                Ok(()) => response = self.transport.send(request(self), Body::Ordinary).await?,
+                Ok(()) => response = self.transport.send(request(self)).await?,
                 // The request itself has needed no login, so its repository may be public, and lack only the tag.
                 Err(RegistryFault::Refused(_))
-                    if response.status() == StatusCode::NOT_FOUND && self.auth.has_no_credentials() => {}
+                    if response.status == StatusCode::NOT_FOUND && matches!(self.auth.credentials, Credentials::Missing) => {}
                 Err(fault) => return Err(fault),
             }
         }
-        if response.status().is_success() { Ok(response) } else { Err(self.fault(response).await) }
+        if response.status.is_success() { Ok(response) } else { Err(self.fault(response).await) }
     }
 
     async fn find_challenge(&self, response: &Response) -> Option<Challenge> {
         // The challenge of another host could name any receiver for the credentials.
-        let of = |response: &Response| Challenge::of(response.headers()).filter(|_| self.is_registry(response.url()));
-        if !matches!(response.status().as_u16(), 401 | 403 | 404) {
+        let of = |response: &Response| Challenge::of(&response.headers).filter(|_| self.is_registry(&response.url));
+        if !matches!(response.status.as_u16(), 401 | 403 | 404) {
             return None;
         }
         match of(response) {
             // Some registries hide their repositories from strangers, and ask for a login only at their root.
             None if !self.auth.was_challenged() => {
-                of(&self.transport.send(Request::new(Method::GET, self.root.clone()), Body::Ordinary).await.ok()?)
+                of(&self.transport.send(Request::new(Method::GET, self.root.clone())).await.ok()?)
             }
             found => found,
         }
     }
 
     async fn fault(&self, response: Response) -> RegistryFault {
-        let status = response.status();
-        if !self.is_registry(response.url()) && status != StatusCode::NOT_FOUND {
-            return faults::of_other_host(status, response.url());
+        let status = response.status;
+        if !self.is_registry(&response.url) && status != StatusCode::NOT_FOUND {
+            return faults::of_other_host(status, &response.url);
         }
         let body = transport::read(response, MAX_ERROR, drop).await.ok().flatten().unwrap_or_default();
         match faults::of_registry(status, &body, &self.auth.describe()) {
-            // A registry may hide a repository from strangers.
-            RegistryFault::NotFound if self.auth.has_unreadable_credentials() && self.direction != Direction::Push => {
-                RegistryFault::Refused(format!("it answers with the status {status}; {}", self.auth.describe()))
-            }
             RegistryFault::NotFound if self.direction == Direction::Push => faults::failed(
                 format!("it answers an upload with the status {status}"),
                 "create the repository in the registry, or correct the reference",
             ),
+            // A registry may hide a repository from strangers.
+            RegistryFault::NotFound if let Credentials::Unreadable(_) = self.auth.credentials => {
+                RegistryFault::Refused(format!("it answers with the status {status}; {}", self.auth.describe()))
+            }
             fault => fault,
         }
     }
@@ -206,7 +207,7 @@ fn accept_manifests(request: Request) -> Request {
 }
 
 fn announced_digest(response: &Response) -> Option<ComponentDigest> {
-    parse_digest(response.headers().get("docker-content-digest")?.to_str().ok()?)
+    parse_digest(response.headers.get("docker-content-digest")?.to_str().ok()?)
 }
 
 async fn verified(bytes: Bytes, digest: ComponentDigest) -> Result<Bytes, RegistryFault> {

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
 use http::{Method, StatusCode, Uri};
+use http_body_util::BodyExt as _;
 use hyper_util::client::proxy::matcher::Matcher;
 use tokio::time::Instant;
 use url::Url;
@@ -23,13 +24,6 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
 /// A registry that asks for more is probably wrong, and must not stop updates for good.
 const MAX_PAUSE: Duration = Duration::from_hours(24);
-
-/// Whether the body of a request can follow a redirect to another host. The header `Authorization` never does.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Body {
-    Ordinary,
-    Secret,
-}
 
 pub(super) struct Transport {
     client: Client,
@@ -55,22 +49,22 @@ impl Transport {
     }
 
     /// Returns the first response that is no redirect.
-    pub(super) async fn send(&self, mut request: Request, body: Body) -> Result<Response, RegistryFault> {
+    pub(super) async fn send(&self, mut request: Request) -> Result<Response, RegistryFault> {
         for _ in 0..=MAX_REDIRECTS {
             if request.url.scheme() == "http" && !self.allows_plain(&request.url) {
                 let why = format!("it refers to a host with plain HTTP, {}", faults::host(&request.url));
                 return Err(faults::failed(why, "have the registry name an address with https"));
             }
             let response = self.send_with_retries(&request).await?;
-            if !matches!(response.status().as_u16(), 301..=303 | 307 | 308) {
+            if !matches!(response.status.as_u16(), 301..=303 | 307 | 308) {
                 return Ok(response);
             }
             let next = location(&response)?;
-            if response.status() == StatusCode::SEE_OTHER && request.method != Method::HEAD {
+            if response.status == StatusCode::SEE_OTHER && request.method != Method::HEAD {
                 (request.method, request.body) = (Method::GET, Bytes::new());
             }
             if next.origin() != request.url.origin() {
-                if body == Body::Secret {
+                if request.has_secret_body {
                     return Err(faults::misbehaves(format!("it redirects the identity token to {}", faults::host(&next))));
                 }
                 request.headers.retain(|(name, _)| name != AUTHORIZATION);
@@ -93,10 +87,10 @@ impl Transport {
                 }
                 Err(unanswered) => return Err(unanswered.fault),
             };
-            if !faults::is_busy(response.status()) {
+            if !faults::is_busy(response.status) {
                 return Ok(response);
             }
-            let asked = response.headers().get(RETRY_AFTER).and_then(|value| pause_of(value.to_str().ok()?, SystemTime::now()));
+            let asked = response.headers.get(RETRY_AFTER).and_then(|value| pause_of(value.to_str().ok()?, SystemTime::now()));
             if retries == MAX_RETRIES || asked.is_some_and(|pause| pause >= self.end.saturating_duration_since(Instant::now())) {
                 if let Some(pause) = asked.filter(|pause| !pause.is_zero()) {
                     self.retry_after.get_or_init(|| pause);
@@ -144,14 +138,16 @@ fn is_listed(host: &str, no_proxy: &str) -> bool {
 
 /// Where a response sends its client next.
 pub(super) fn location(response: &Response) -> Result<Url, RegistryFault> {
-    let named = response.headers().get(LOCATION).and_then(|location| response.url().join(location.to_str().ok()?).ok());
-    named.ok_or_else(|| faults::misbehaves(format!("its answer with the status {} names no valid location", response.status())))
+    let named = response.headers.get(LOCATION).and_then(|location| response.url.join(location.to_str().ok()?).ok());
+    named.ok_or_else(|| faults::misbehaves(format!("its answer with the status {} names no valid location", response.status)))
 }
 
 /// The body, or `None` if it has more than `max` bytes. `report` gets the number of bytes so far.
 pub(super) async fn read(mut response: Response, max: u64, mut report: impl FnMut(u64)) -> Result<Option<Bytes>, RegistryFault> {
     let mut bytes = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
+    while let Some(frame) = response.body.frame().await {
+        // Trailers come last.
+        let Ok(chunk) = frame.map_err(|why| faults::of_connection(&why, &response.url))?.into_data() else { break };
         let size = (bytes.len() + chunk.len()) as u64;
         if size > max {
             return Ok(None);
