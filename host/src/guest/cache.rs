@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::HashSet;
-use wasmtime::component::{ComponentType, Lower, Resource};
+use wasmtime::component::{ComponentType, Lower, Resource, ResourceTableError};
 
 use super::bindings::bellwether::core::cache::{
     Applied, Change, CommitOptions, Decision, EntryOptions, FillOptions, Filling, GetOptions, LimitAction, LimitOutcome,
@@ -15,7 +15,6 @@ use super::call::{Call, Entry, Extension};
 use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call};
 use super::lock::GuardEntry;
-use super::quota::Share;
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::cache::contract::{self, Answer, CborChange, CborOperation, Committed, JOINED_GETS, List, Revision, WriteOptions};
 use crate::cache::transport::Transport;
@@ -82,7 +81,6 @@ struct FailureReport {
 /// What a get has read for each key. An answer is delivered last, because the guest may drop the call before it has the answer.
 type Answers = List<Result<Answer, Error>>;
 
-/// Adds the interface to a linker.
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T>) -> wasmtime::Result<()> {
     to.resource::<Extension>("extension")?;
 
@@ -114,11 +112,11 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]vacancy.fail", fail(this, why, pause))
 }
 
-fn open(mut guest: BellwetherCtxView<'_>, (name, options): (String, Options)) -> Result<Resource<CacheEntry>, Failure> {
+fn open(guest: &mut BellwetherCtxView<'_>, (name, options): (String, Options)) -> Result<Resource<CacheEntry>, Failure> {
     guest.ctx.check_grant(|grant| grant.cache(&name))?;
-    let cache = open_or_reuse(guest.ctx, &name, options)?;
-    let reserved = guest.reserve(1)?;
-    guest.insert_shared(cache, reserved)
+    let native = open_or_reuse(guest.ctx, &name, options)?;
+    let share = guest.reserve(1)?;
+    Ok(guest.table.push(Entry { native, share, transport: Transport::default() })?)
 }
 
 /// Most guests open the same few caches in each call. The settings and stages of an instance never change, so it keeps these.
@@ -147,20 +145,8 @@ fn use_json(guest: &mut BellwetherCtxView<'_>, (this,): (Resource<CacheEntry>,))
     Ok(())
 }
 
-fn transport_of<N: 'static>(guest: &mut Caller<'_>, this: &Resource<Entry<N>>) -> Result<Transport, Failure> {
-    guest.with(|view| view.table.get(this).map(|entry| entry.transport)).map_err(|why| Failure::Trap(why.into()))
-}
-
-/// Adds a vacancy or a revision to the guest's table, with the transport of its cache.
-fn insert_with<N: Send + Sync + 'static>(
-    guest: &mut BellwetherCtxView<'_>,
-    native: N,
-    reserved: Share,
-    transport: Transport,
-) -> Result<Resource<Entry<N>>, Failure> {
-    let resource = guest.insert(native, reserved)?;
-    guest.table.get_mut(&resource).map_err(|why| Failure::Trap(why.into()))?.transport = transport;
-    Ok(resource)
+fn transport_of<N: 'static>(guest: &mut Caller<'_>, this: &Resource<Entry<N>>) -> Result<Transport, ResourceTableError> {
+    guest.with(|view| view.table.get(this).map(|entry| entry.transport))
 }
 
 async fn get(
@@ -206,7 +192,7 @@ async fn read_joined(
         return Err(Limit::Count { what: "keys of a joined get", max: JOINED_GETS as u64 }.into());
     }
     let (cache, executor, shares) = guest.with(|view| {
-        let cache = view.shared(this).map_err(Failure::Trap)?;
+        let cache = view.shared(this)?;
         view.ctx.check_handle(&*cache)?;
         let shares: Vec<_> = keys.iter().map(|key| view.ctx.quota.call(key.len() + size(content.as_ref()))).collect();
         Ok::<_, Failure>((cache, view.ctx.executor.clone(), shares))
@@ -218,7 +204,7 @@ async fn read_joined(
     } else {
         let reading =
             async move { contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: true }).await };
-        executor.perform(reading).await??
+        executor.perform(None, Box::pin(reading)).await?
     };
     if answers.iter().flatten().any(Answer::is_deferred) {
         // A deferred get has not ended, so it keeps its share while the guest starts its other calls.
@@ -254,10 +240,12 @@ async fn lookup(
         Ok(all)
     });
     let found = found.await?;
-    guest.with(|mut view| {
-        let outcome = |(found, reserved)| match found {
+    guest.with(|view| {
+        let outcome = |(found, share)| match found {
             Found::Hit(value) => Ok(Outcome::Hit(value)),
-            Found::Vacant(vacancy) => insert_with(&mut view, vacancy, reserved, transport).map(Outcome::Vacant),
+            Found::Vacant(vacancy) => {
+                Ok(Outcome::Vacant(view.table.push(Entry { native: Arc::new(vacancy), share, transport })?))
+            }
             Found::Busy => Ok(Outcome::Busy),
             Found::Failed(why) => Ok(Outcome::Failed(why)),
         };
@@ -329,7 +317,7 @@ async fn revise(
     EntryOptions { content, .. }: EntryOptions,
 ) -> Result<(Option<Bytes>, Resource<RevisionEntry>), Failure> {
     let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
-    let reserved = guest.with(|view| view.reserve(1))?;
+    let share = guest.with(|view| view.reserve(1))?;
     let _observed = guest.observe_entry_wait(&call.native, std::slice::from_ref(&key));
     let transport = transport_of(&mut guest, &this)?;
     let read = call.perform_waiting(&mut guest, move |cache| async move {
@@ -340,7 +328,7 @@ async fn revise(
         Ok((value, revision))
     });
     let (value, revision) = read.await?;
-    Ok((value, guest.with(|mut view| insert_with(&mut view, revision, reserved, transport))?))
+    Ok((value, guest.with(|view| view.table.push(Entry { native: Arc::new(revision), share, transport }))?))
 }
 
 async fn commit(
@@ -350,7 +338,7 @@ async fn commit(
     CommitOptions { expire, tags, .. }: CommitOptions,
 ) -> Result<CommitOutcome, Failure> {
     let bytes = text_sizes(&tags) + if let Change::Set(value) = &change { value.len() } else { 0 };
-    let revision = guest.with(|view| view.shared(&this)).map_err(Failure::Trap)?;
+    let revision = guest.with(|view| view.shared(&this))?;
     let call = guest.with(|view| Call::on(&view, Arc::clone(&revision), bytes)).inspect_err(|_| revision.end())?;
     let (transport, mut change) = (transport_of(&mut guest, &this)?, CborChange::from(change));
     let committed = call.perform_write(|revision| async move {
@@ -427,7 +415,7 @@ async fn fill(
     FillOptions { expire, tags, .. }: FillOptions,
 ) -> Result<Vec<Result<Filling, types::Error>>, Failure> {
     let vacancies = guest.with(|view| values.iter().map(|(vacancy, _)| view.shared(vacancy)).collect::<Result<Vec<_>, _>>());
-    let vacancies = Arc::new(vacancies.map_err(Failure::Trap)?);
+    let vacancies = Arc::new(vacancies?);
     // So the quota of resources limits how many requests one call makes.
     if vacancies.len() > 1 && vacancies.iter().map(Arc::as_ptr).collect::<HashSet<_>>().len() < vacancies.len() {
         return Err(Invalid::VacancyTwice.into());

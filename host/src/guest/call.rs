@@ -3,10 +3,10 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use wasmtime::component::Resource;
+use wasmtime::component::{Resource, ResourceTableError};
 
 use super::convert::Failure;
-use super::executor::{CallExecutor, perform_boxed};
+use super::executor::CallExecutor;
 use super::interface::Caller;
 use super::quota::{CallShare, Share};
 use super::rights::Granted;
@@ -18,21 +18,10 @@ use crate::lock::overload::call::record_effect;
 /// A resource in the guest's table: the native object, and its share of the quota.
 #[derive(Debug)]
 pub struct Entry<N> {
-    native: Arc<N>,
-    share: Share,
+    pub(super) native: Arc<N>,
+    pub(super) share: Share,
     /// Only caches, vacancies and revisions have values.
     pub(super) transport: Transport,
-}
-
-impl<N> Entry<N> {
-    pub(super) fn native(&self) -> &N {
-        &self.native
-    }
-
-    /// How many resources it counts for.
-    pub(super) fn share(&self) -> u64 {
-        self.share.amount
-    }
 }
 
 /// The resource `extension`, which no function of this version creates.
@@ -52,21 +41,21 @@ pub(super) struct Call<N> {
 impl<N: Granted> Call<N> {
     /// Begins a call whose arguments have this many bytes.
     pub(super) fn begin(guest: &mut Caller<'_>, this: &Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
-        guest.with(|view| Ok(Self::on(&view, view.shared(this).map_err(Failure::Trap)?, bytes)?))
+        guest.with(|view| Ok(Self::on(&view, view.shared(this)?, bytes)?))
     }
 
     /// Begins a call that the guest may also make after its grant was withdrawn, such as the release of a lock.
     pub(super) fn begin_without_grant(guest: &mut Caller<'_>, this: &Resource<Entry<N>>) -> Result<Self, Failure> {
         guest.with(|view| {
             view.ctx.update_limits();
-            Ok(Self::within_quota(&view, view.shared(this).map_err(Failure::Trap)?, 0)?)
+            Ok(Self::within_quota(&view, view.shared(this)?, 0)?)
         })
     }
 
     /// Begins a call that consumes its resource. The resource is removed even if the call is refused.
     pub(super) fn last(guest: &mut Caller<'_>, this: Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
         guest.with(|view| {
-            let entry = view.table.delete(this).map_err(|why| Failure::Trap(why.into()))?;
+            let entry = view.table.delete(this)?;
             Ok(Self::on(&view, entry.native, bytes)?)
         })
     }
@@ -119,7 +108,7 @@ impl<N: Granted> Call<N> {
         F: Future<Output = Result<A, Error>> + Send + 'static,
     {
         let Self { native, share, executor } = self;
-        perform_boxed(executor, Some(share), Box::pin(work(native)))
+        executor.perform(Some(share), Box::pin(work(native)))
     }
 
     /// The same for a write. An overloaded lock then lets the guest finish, even if its client has left.
@@ -142,27 +131,22 @@ impl BellwetherCtxView<'_> {
 
     /// Adds a resource to the guest's table.
     pub(super) fn insert<N: Send + Sync + 'static>(&mut self, native: N, reserved: Share) -> Result<Resource<Entry<N>>, Failure> {
-        self.insert_shared(Arc::new(native), reserved)
-    }
-
-    pub(super) fn insert_shared<N: Send + Sync + 'static>(
-        &mut self,
-        native: Arc<N>,
-        reserved: Share,
-    ) -> Result<Resource<Entry<N>>, Failure> {
-        self.table
-            .push(Entry { native, share: reserved, transport: Transport::default() })
-            .map_err(|why| Failure::Trap(why.into()))
+        Ok(self.table.push(Entry { native: Arc::new(native), share: reserved, transport: Transport::default() })?)
     }
 
     /// The native object of a resource.
-    pub(super) fn native<N: Send + Sync + 'static>(&self, this: &Resource<Entry<N>>) -> wasmtime::Result<&N> {
+    pub(super) fn native<N: 'static>(&self, this: &Resource<Entry<N>>) -> Result<&N, ResourceTableError> {
         Ok(&self.table.get(this)?.native)
     }
 
     /// The same for a call that waits.
-    pub(super) fn shared<N: Send + Sync + 'static>(&self, this: &Resource<Entry<N>>) -> wasmtime::Result<Arc<N>> {
+    pub(super) fn shared<N: 'static>(&self, this: &Resource<Entry<N>>) -> Result<Arc<N>, ResourceTableError> {
         Ok(Arc::clone(&self.table.get(this)?.native))
+    }
+
+    /// The native objects of all resources of one type.
+    pub(super) fn natives<N: 'static>(&mut self) -> impl Iterator<Item = &N> {
+        self.table.iter_mut().filter_map(|resource| resource.downcast_ref::<Entry<N>>()).map(|entry| &*entry.native)
     }
 
     /// Removes a resource that the guest dropped.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use wasmtime::component::ResourceTableError;
+
 use super::bindings::bellwether::core::types::ErrorKind;
 use super::bindings::bellwether::core::{cache, lock, types};
 use crate::cache::contract::{Applied, CborChange, CborOperation, Filling, LimitAction, ValueForm};
@@ -24,6 +26,12 @@ pub enum Failure {
 impl<E: Into<Error>> From<E> for Failure {
     fn from(error: E) -> Self {
         Self::Answer(error.into())
+    }
+}
+
+impl From<ResourceTableError> for Failure {
+    fn from(why: ResourceTableError) -> Self {
+        Self::Trap(why.into())
     }
 }
 
@@ -83,31 +91,17 @@ impl cache::Options {
 
     /// The options that the guest does not leave to the platform.
     pub(super) fn into_settings(self) -> CacheSettings {
-        let mut settings = CacheSettings::default();
-        if let Some(version) = self.version {
-            settings = settings.version(version);
-        }
-        if let Some(expire) = expiry(self.expire) {
-            settings = settings.expire(expire);
-        }
-        settings = match self.herd {
-            cache::Herd::Default => settings,
-            cache::Herd::Off => settings.herd(None),
-            cache::Herd::On(herd) => settings.herd(Herd {
+        let herd = match self.herd {
+            cache::Herd::Default => None,
+            cache::Herd::Off => Some(None),
+            cache::Herd::On(herd) => Some(Some(Herd {
                 herd_timeout: Duration::from_millis(herd.herd_timeout),
                 extend_timeout: Duration::from_millis(herd.extend_timeout),
-            }),
+            })),
         };
-        if let Some(stage) = stage(self.identity) {
-            settings = settings.identity(stage);
-        }
-        if let Some(stage) = stage(self.serializer) {
-            settings = settings.serializer(stage);
-        }
-        if let Some(stage) = stage(self.compressor) {
-            settings = settings.compressor(stage);
-        }
-        settings
+        let [identity, serializer, compressor] = [self.identity, self.serializer, self.compressor].map(stage);
+        let (version, expire) = (self.version, expiry(self.expire));
+        CacheSettings { expire, herd, identity, serializer, compressor, version, ..CacheSettings::default() }
     }
 }
 
@@ -198,7 +192,6 @@ impl From<Decision> for cache::LimitOutcome {
     }
 }
 
-/// Converts an optional time.
 pub(super) fn time(time: Option<types::Milliseconds>) -> Option<Duration> {
     time.map(Duration::from_millis)
 }

@@ -29,29 +29,11 @@ use crate::engine::{EpochTicker, ShortWork};
 use crate::error::Error;
 use crate::util::lock;
 
-/// The part of [`Call::perform`](super::call::Call::perform) that is compiled once for each type of answer, and not for each function.
-pub(super) async fn perform_boxed<A: Send + 'static>(
-    executor: CallExecutor,
-    share: Option<CallShare>,
-    work: BoxFuture<'static, Result<A, Error>>,
-) -> Result<A, Failure> {
-    let pause = || executor.account().iter().for_each(|account| account.pause_shortly());
-    pause();
-    // The share is returned together with the answer, because the answer uses memory of the host until the guest takes it.
-    let work = work.map(|answer| (answer, share));
-    let aborted = |why| Failure::Trap(wasmtime::Error::new(why).context("the host aborted a call"));
-    let (answer, _share) = run_call(&executor, work).await.map_err(aborted)?;
-    pause();
-    Ok(answer?)
-}
-
 /// Why a call has no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 enum CallAborted {
-    /// The call panicked.
     #[error("it panicked")]
     Panicked,
-    /// The tokio runtime of its task has ended.
     #[error("the tokio runtime it ran on has ended")]
     RuntimeEnded,
 }
@@ -223,7 +205,7 @@ pub(super) struct ExecutorParts {
 struct TaskPlace(Mutex<Option<ExecutorTask>>);
 
 /// A task that is running or has ended.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct ExecutorTask {
     runtime: Id,
     inbox: Arc<Mutex<Inbox>>,
@@ -239,12 +221,21 @@ struct Inbox {
 }
 
 impl CallExecutor {
-    /// [`Call::perform`](super::call::Call::perform) for the common work of several calls. It has no share of the quota, so it has to own those calls.
-    pub(super) fn perform<A: Send + 'static>(
+    /// The part of [`Call::perform`](super::call::Call::perform) that is compiled once for each type of answer, and not for each function.
+    /// The common work of several calls has no `share`, so its caller has to keep theirs.
+    pub(super) async fn perform<A: Send + 'static>(
         self,
-        work: impl Future<Output = A> + Send + 'static,
-    ) -> impl Future<Output = Result<A, Failure>> + Send {
-        perform_boxed(self, None, Box::pin(work.map(Ok)))
+        share: Option<CallShare>,
+        work: BoxFuture<'static, Result<A, Error>>,
+    ) -> Result<A, Failure> {
+        let pause = || self.account().iter().for_each(|account| account.pause_shortly());
+        pause();
+        // The share is returned together with the answer, because the answer uses memory of the host until the guest takes it.
+        let work = work.map(|answer| (answer, share));
+        let aborted = |why| Failure::Trap(wasmtime::Error::new(why).context("the host aborted a call"));
+        let (answer, _share) = run_call(&self, work).await.map_err(aborted)?;
+        pause();
+        Ok(answer?)
     }
 
     /// Runs everything in the current tokio runtime, wherever the guest is polled. Without one, as [`CallExecutor::default`].
@@ -277,30 +268,20 @@ impl TaskPlace {
     fn spawn(&self, work: BoxFuture<'static, ()>, runtime: &Handle, account: Option<&Arc<Account>>) {
         let mut task = lock(&self.0);
         // A future from one runtime must not depend on another runtime, which may no longer be driven.
-        let added = match task.as_ref().filter(|task| task.runtime == runtime.id()) {
-            Some(task) => task.add(work),
-            None => Err(work),
-        };
-        let Err(work) = added else { return };
+        if let Some(task) = task.as_ref().filter(|task| task.runtime == runtime.id())
+            && let mut inbox = lock(&task.inbox)
+            && !inbox.closed
+        {
+            inbox.new.push(work);
+            let waker = inbox.waker.take();
+            drop(inbox);
+            waker.into_iter().for_each(Waker::wake);
+            return;
+        }
         let inbox = Arc::new(Mutex::new(Inbox { new: vec![work], ..Inbox::default() }));
         *task = Some(ExecutorTask { runtime: runtime.id(), inbox: Arc::clone(&inbox) });
         drop(task);
         runtime.spawn(InboxReceiver(inbox).run(account.cloned()));
-    }
-}
-
-impl ExecutorTask {
-    /// Returns the future if the task has ended.
-    fn add(&self, work: BoxFuture<'static, ()>) -> Result<(), BoxFuture<'static, ()>> {
-        let mut inbox = lock(&self.inbox);
-        if inbox.closed {
-            return Err(work);
-        }
-        inbox.new.push(work);
-        let waker = inbox.waker.take();
-        drop(inbox);
-        waker.into_iter().for_each(Waker::wake);
-        Ok(())
     }
 }
 

@@ -15,8 +15,8 @@ use crate::error::Error;
 
 /// An interface that guests can import, while it is added to a linker.
 pub(super) struct Interface<'l, T: 'static> {
-    instance: LinkerInstance<'l, T>,
-    calls: Calls,
+    pub(super) instance: LinkerInstance<'l, T>,
+    pub(super) calls: Calls,
 }
 
 /// The results of a function that can fail. The outer error is a trap.
@@ -31,12 +31,7 @@ pub(crate) enum Calls {
     Blocking,
 }
 
-impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
-    pub(super) fn new(instance: LinkerInstance<'l, T>, calls: Calls) -> Self {
-        Self { instance, calls }
-    }
-
-    /// Adds a resource.
+impl<T: BellwetherView + 'static> Interface<'_, T> {
     pub(super) fn resource<N: Send + Sync + 'static>(&mut self, name: &str) -> wasmtime::Result<()> {
         self.instance.resource(name, ResourceType::host::<Entry<N>>(), |mut store, rep| {
             store.data_mut().bellwether().remove(Resource::<Entry<N>>::new_own(rep))
@@ -47,14 +42,14 @@ impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
     pub(super) fn function<P, A>(
         &mut self,
         name: &str,
-        function: fn(BellwetherCtxView<'_>, P) -> Result<A, Failure>,
+        function: fn(&mut BellwetherCtxView<'_>, P) -> Result<A, Failure>,
     ) -> wasmtime::Result<()>
     where
         P: ComponentNamedList + Lift + 'static,
         A: Lower + 'static,
     {
         self.instance.func_wrap(name, move |mut store: StoreContextMut<'_, T>, arguments| {
-            let answer = function(store.data_mut().bellwether(), arguments);
+            let answer = function(&mut store.data_mut().bellwether(), arguments);
             returned(Caller::Suspended(store.data_mut().bellwether()), answer)
         })
     }

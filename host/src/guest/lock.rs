@@ -10,7 +10,7 @@ use super::bindings::bellwether::core::types::Milliseconds;
 use super::call::{Call, Entry, Extension};
 use super::convert::Failure;
 use super::interface::{Caller, Interface, call};
-use super::quota::{LockUse, Share};
+use super::quota::Share;
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::clock::{self, millis};
 use crate::lock::contract::{self, AnyGuard, AnyLock, Class};
@@ -23,7 +23,6 @@ pub type LockEntry = Entry<AnyLock>;
 /// A guard in the guest's table. Removing it or dropping the table releases the lock in the background.
 pub type GuardEntry = Entry<AnyGuard>;
 
-/// Adds the interface to a linker.
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T>) -> wasmtime::Result<()> {
     to.resource::<Extension>("extension")?;
 
@@ -44,7 +43,7 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
 }
 
 /// Opens a lock within the guest's grant and quotas.
-fn open(mut guest: BellwetherCtxView<'_>, (target, options): (Target, Options)) -> Result<Resource<LockEntry>, Failure> {
+fn open(guest: &mut BellwetherCtxView<'_>, (target, options): (Target, Options)) -> Result<Resource<LockEntry>, Failure> {
     let BellwetherCtx { locks, lock_use, .. } = &*guest.ctx;
     let target = contract::Target::from(target);
     let class = options.lock_class.as_ref().map(|class| Class { name: &class.name, note: class.note.as_deref() });
@@ -83,14 +82,13 @@ fn own_hold(guest: &mut Caller<'_>, lock: &AnyLock, wait: clock::Wait) -> Option
     let Caller::Suspended(view) = guest else { return None };
     // A guest with both kinds of imports can have a release under way.
     let (calls, _) = view.ctx.quota.in_use();
-    let guards = view.table.iter_mut().filter_map(|resource| resource.downcast_ref::<GuardEntry>()).map(Entry::native);
-    OwnHold::find(lock, wait, guards).filter(|_| calls == 1)
+    OwnHold::find(lock, wait, view.natives::<AnyGuard>()).filter(|_| calls == 1)
 }
 
 /// Reserves the quota of a guard, and names the caller for the lock's class. An earlier call may have opened the lock.
 fn prepare_guard(guest: &mut Caller<'_>, call: &mut Call<AnyLock>) -> Result<Share, Failure> {
     guest.with(|view| {
-        if let Some(lock) = view.ctx.caller().and_then(|caller| call.native.for_caller(caller)) {
+        if let Some(lock) = view.ctx.caller.as_ref().and_then(|caller| call.native.for_caller(caller)) {
             call.native = Arc::new(lock);
         }
         view.reserve(call.native.names().count())
@@ -115,7 +113,7 @@ fn fence(guest: &mut BellwetherCtxView<'_>, (this,): (Resource<GuardEntry>,)) ->
 
 async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseconds) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
-    let lock_use = lock_use(&mut guest);
+    let lock_use = guest.with(|view| Arc::clone(&view.ctx.lock_use));
     call.perform(|guard| async move { lock_use.extend(&guard, Duration::from_millis(by)).await }).await
 }
 
@@ -127,7 +125,7 @@ async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), 
 
 async fn remaining(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
     let call = Call::begin_without_grant(&mut guest, &this)?;
-    let lock_use = lock_use(&mut guest);
+    let lock_use = guest.with(|view| Arc::clone(&view.ctx.lock_use));
     Ok(call.perform(|guard| async move { lock_use.remaining(&guard).await }).await?.map(millis))
 }
 
@@ -147,8 +145,4 @@ async fn hand_over(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<
         guest.with(|view| view.ctx.caches.count_written(guard.stored_bytes()))?;
     }
     call.perform(|guard| async move { guard.hand_over().await }).await
-}
-
-fn lock_use(guest: &mut Caller<'_>) -> LockUse {
-    guest.with(|view| view.ctx.lock_use.clone())
 }

@@ -7,7 +7,6 @@ use bellwether_wasi::Host;
 use wasmtime::component::Component;
 use wasmtime::{Module, Store, StoreContext};
 
-use super::call::Entry;
 use super::interface::Caller;
 use super::view::BellwetherCtxView;
 use crate::cache::Cache;
@@ -75,8 +74,7 @@ pub enum Awaited {
 impl Caller<'_> {
     pub(super) fn observe_lock_wait(&mut self, lock: &AnyLock) -> Option<Box<dyn Send>> {
         self.observe_wait(|view| {
-            let guards = view.table.iter_mut().filter_map(|resource| resource.downcast_ref::<Entry<AnyGuard>>());
-            let mut held = guards.map(Entry::native).filter(|guard| guard.loss().is_none()).flat_map(AnyGuard::names);
+            let mut held = view.natives::<AnyGuard>().filter(|guard| guard.loss().is_none()).flat_map(AnyGuard::names);
             let held = held.find(|held| lock.names().any(|name| name == *held)).map(str::to_owned);
             Awaited::Lock { names: lock.names().map(str::to_owned).collect(), held }
         })

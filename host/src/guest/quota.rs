@@ -156,12 +156,9 @@ impl LockRules {
     }
 }
 
-/// A guest's use of locks. Clones share it.
-#[derive(Debug, Clone)]
-pub(super) struct LockUse(Arc<LockUseState>);
-
+/// A guest's use of locks.
 #[derive(Debug)]
-struct LockUseState {
+pub(super) struct LockUse {
     rules: Mutex<LockRules>,
     names: Mutex<UsedNames>,
     long_extension: tokio::sync::Mutex<()>,
@@ -192,19 +189,18 @@ impl UsedNames {
 }
 
 impl LockUse {
-    pub(super) fn new(rules: LockRules) -> Self {
+    pub(super) fn new(rules: LockRules) -> Arc<Self> {
         let (today, yesterday) = (HashMap::new(), HashMap::new());
         let names = UsedNames { hasher: RandomState::new(), today, yesterday, began: Instant::now() };
-        let (rules, names) = (Mutex::new(rules), Mutex::new(names));
-        Self(Arc::new(LockUseState { rules, names, long_extension: tokio::sync::Mutex::default() }))
+        Arc::new(Self { rules: Mutex::new(rules), names: Mutex::new(names), long_extension: tokio::sync::Mutex::default() })
     }
 
     pub(super) fn rules(&self) -> LockRules {
-        *lock(&self.0.rules)
+        *lock(&self.rules)
     }
 
     pub(super) fn set_rules(&self, rules: LockRules) {
-        *lock(&self.0.rules) = rules;
+        *lock(&self.rules) = rules;
     }
 
     /// Counts a name, unless the guest has used it before.
@@ -247,10 +243,10 @@ impl LockUse {
 
     /// Extends the lease of a guest's lock, but not over the longest one.
     pub(super) async fn extend(&self, guard: &AnyGuard, by: Duration) -> Result<(), Error> {
-        let (rules, long_extension) = (self.rules(), &self.0.long_extension);
+        let rules = self.rules();
         let by = Millis::new("extension", by)?.duration();
         // Long extensions take turns. Otherwise thousands of them at once would each find room for themselves.
-        let _turn = if by > rules.max_lease / 10_000 { Some(long_extension.lock().await) } else { None };
+        let _turn = if by > rules.max_lease / 10_000 { Some(self.long_extension.lock().await) } else { None };
         match self.remaining(guard).await? {
             None => Ok(()),
             Some(remaining) => {
@@ -261,7 +257,7 @@ impl LockUse {
     }
 
     fn names(&self) -> MutexGuard<'_, UsedNames> {
-        lock(&self.0.names)
+        lock(&self.names)
     }
 }
 

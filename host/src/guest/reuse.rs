@@ -22,8 +22,7 @@ impl BellwetherCtxView<'_> {
             return Err("it has kept handles for half of its `resources`");
         }
         if handles > 0 {
-            let caches = self.table.iter_mut().filter_map(|resource| resource.downcast_ref::<Entry<Cache>>());
-            caches.for_each(|cache| cache.native().forget_claims());
+            self.natives().for_each(Cache::forget_claims);
         }
         self.reset_counts();
         Ok(())
@@ -32,8 +31,8 @@ impl BellwetherCtxView<'_> {
     /// Resets what is counted for each call.
     pub(crate) fn reset_counts(&mut self) {
         let open_names = self.table.iter_mut().flat_map(|resource| {
-            let of_lock = resource.downcast_ref::<Entry<AnyLock>>().map(Entry::native).map(AnyLock::names);
-            let of_guard = resource.downcast_ref::<Entry<AnyGuard>>().map(|guard| guard.native().names());
+            let of_lock = resource.downcast_ref::<Entry<AnyLock>>().map(|lock| lock.native.names());
+            let of_guard = resource.downcast_ref::<Entry<AnyGuard>>().map(|guard| guard.native.names());
             of_lock.into_iter().flatten().chain(of_guard.into_iter().flatten())
         });
         self.ctx.lock_use.reset(open_names);
@@ -74,7 +73,7 @@ impl BellwetherCtx {
 /// A resource's share of the quota. `None` if it must not outlive this call, or is WASI's.
 fn harmless_share(resource: &dyn Any) -> Option<u64> {
     fn share<N: 'static>(resource: &dyn Any, is_harmless: impl FnOnce(&N) -> bool) -> Option<u64> {
-        resource.downcast_ref::<Entry<N>>().filter(|entry| is_harmless(entry.native())).map(Entry::share)
+        resource.downcast_ref::<Entry<N>>().filter(|entry| is_harmless(&entry.native)).map(|entry| entry.share.amount)
     }
     // Languages with a garbage collector drop a guard long after its release.
     let is_given_up = |loss: Option<LossReport>| {

@@ -46,8 +46,8 @@ pub fn add_locks_and_caches_to_linker<T: BellwetherView + 'static>(linker: &mut 
         let name = |interface| format!("{package}/{interface}@{CONTRACT_VERSION}");
         // It has no functions.
         linker.instance(&name("types"))?;
-        lock::add_to_linker(Interface::new(linker.instance(&name("lock"))?, calls))?;
-        cache::add_to_linker(Interface::new(linker.instance(&name("cache"))?, calls))?;
+        lock::add_to_linker(Interface { instance: linker.instance(&name("lock"))?, calls })?;
+        cache::add_to_linker(Interface { instance: linker.instance(&name("cache"))?, calls })?;
     }
     Ok(())
 }
@@ -84,11 +84,12 @@ pub struct BellwetherCtx {
     pub(super) opened_caches: Vec<Arc<Cache>>,
     pub(super) rights: Rights,
     pub(super) quota: Quota,
-    pub(super) lock_use: LockUse,
+    pub(super) lock_use: Arc<LockUse>,
     pub(super) executor: CallExecutor,
     /// The last error that the guest got from a call.
     pub(crate) last_error: Option<Error>,
-    pub(super) caller: Option<Caller>,
+    /// The call that lock classes are told about.
+    pub(crate) caller: Option<Caller>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
 }
 
@@ -118,27 +119,12 @@ impl BellwetherCtx {
         }
     }
 
-    /// Sets the call that lock classes are told about from now on.
-    pub fn set_caller(&mut self, caller: Caller) {
-        self.caller = Some(caller);
-    }
-
-    /// The call that was set last.
-    #[must_use]
-    pub fn caller(&self) -> Option<&Caller> {
-        self.caller.as_ref()
-    }
-
-    /// Charges the work and the arguments of the guest's calls to a tenant.
-    pub(crate) fn account(mut self, account: &Arc<Account>) -> Self {
+    /// Charges the work and the arguments of the guest's calls to a tenant. The ticker lets short calls do without a task.
+    pub(crate) fn in_runtime(mut self, account: &Arc<Account>, ticker: &Arc<EpochTicker>) -> Self {
         self.quota.account = account.is_metered().then(|| Arc::clone(account));
-        self.executor.parts().account.clone_from(&self.quota.account);
-        self
-    }
-
-    /// Lets short calls do without a task.
-    pub(crate) fn with_ticker(mut self, ticker: &Arc<EpochTicker>) -> Self {
-        self.executor.parts().ticker = Some(Arc::clone(ticker));
+        let executor = self.executor.parts();
+        executor.account.clone_from(&self.quota.account);
+        executor.ticker = Some(Arc::clone(ticker));
         self
     }
 

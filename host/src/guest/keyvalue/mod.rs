@@ -25,7 +25,6 @@ pub type BucketEntry = Entry<Bucket>;
 /// A value that is to be replaced unless it changes, in the guest's table.
 pub type CasEntry = Entry<Cas>;
 
-/// A bucket.
 #[derive(Debug)]
 pub struct Bucket(Cache);
 
@@ -167,9 +166,9 @@ impl BellwetherCtxView<'_> {
     }
 }
 
-/// Implements the functions that are the same in both drafts.
+/// Implements the functions that are the same in both drafts. Each has its own type for the place where a page of keys begins.
 macro_rules! host {
-    ($draft:ident, $cursor:ty) => {
+    ($draft:ident, cursor: $cursor:ty, read: $read:expr, write: $write:expr) => {
         impl $draft::wasi::keyvalue::store::Host for BellwetherCtxView<'_> {
             async fn open(&mut self, identifier: String) -> Result<Resource<BucketEntry>, Failure> {
                 let name = if identifier.is_empty() { DEFAULT } else { &identifier };
@@ -241,10 +240,10 @@ macro_rules! host {
                 this: Resource<BucketEntry>,
                 cursor: Option<$cursor>,
             ) -> Result<$draft::wasi::keyvalue::store::KeyResponse, Failure> {
-                let after = cursor.map(Cursor::place).transpose()?;
+                let after = cursor.map($read).transpose()?;
                 let call = self.begin(&this, 0)?;
                 let KeyPage { keys, next } = call.perform(|bucket| async move { bucket.0.keys_after(after).await }).await?;
-                Ok($draft::wasi::keyvalue::store::KeyResponse { keys, cursor: next.map(Cursor::of) })
+                Ok($draft::wasi::keyvalue::store::KeyResponse { keys, cursor: next.map($write) })
             }
 
             async fn drop(&mut self, this: Resource<BucketEntry>) -> wasmtime::Result<()> {
@@ -254,8 +253,8 @@ macro_rules! host {
     };
 }
 
-host!(draft, u64);
-host!(draft2, String);
+host!(draft, cursor: u64, read: Ok::<_, Invalid>, write: std::convert::identity);
+host!(draft2, cursor: String, read: |text| text.parse().map_err(|_| Invalid::Cursor), write: |place| place.to_string());
 
 impl draft::wasi::keyvalue::atomics::Host for BellwetherCtxView<'_> {
     async fn increment(&mut self, bucket: Resource<BucketEntry>, key: String, delta: u64) -> Result<u64, Failure> {
@@ -295,37 +294,11 @@ impl draft2::wasi::keyvalue::atomics::HostCas for BellwetherCtxView<'_> {
     }
 
     async fn current(&mut self, this: Resource<CasEntry>) -> Result<Option<Vec<u8>>, Failure> {
-        Ok(self.native(&this).map_err(Failure::Trap)?.seen.as_deref().map(<[u8]>::to_vec))
+        Ok(self.native(&this)?.seen.as_deref().map(<[u8]>::to_vec))
     }
 
     async fn drop(&mut self, this: Resource<CasEntry>) -> wasmtime::Result<()> {
         self.remove(this)
-    }
-}
-
-/// Where a page of keys begins, in the type of a draft.
-trait Cursor: Sized {
-    fn of(place: u64) -> Self;
-    fn place(self) -> Result<u64, Invalid>;
-}
-
-impl Cursor for u64 {
-    fn of(place: u64) -> Self {
-        place
-    }
-
-    fn place(self) -> Result<u64, Invalid> {
-        Ok(self)
-    }
-}
-
-impl Cursor for String {
-    fn of(place: u64) -> Self {
-        place.to_string()
-    }
-
-    fn place(self) -> Result<u64, Invalid> {
-        self.parse().map_err(|_| Invalid::Cursor)
     }
 }
 

@@ -18,8 +18,8 @@ use super::loaded::{GuestCode, Loaded};
 use super::wasi::std_stream::StdStream;
 use super::{GuestError, GuestRun, PlatformError, metrics};
 use crate::account::MemoryShare;
-use crate::guest::BellwetherView as _;
 use crate::guest::observer::Observer;
+use crate::guest::{BellwetherView as _, CallLimits};
 use crate::printable;
 
 pub(super) mod heap;
@@ -58,7 +58,7 @@ impl CallScope<'_> {
     /// Awaits guest code, unless the instance loses a right that it has used. The caller pins the code, so that no function on
     /// the way keeps room for a copy of it.
     pub(super) async fn run<R>(self, guest_code: Pin<&mut impl Future<Output = R>>) -> Result<R, GuestError> {
-        let ticker = &self.loaded.code().ticker;
+        let ticker = &self.loaded.tenant.runtime.code.ticker;
         let _ticking = ticker.keep_ticking();
         let mut unfinished = InterruptOnDrop(self.observer);
         let end = {
@@ -77,25 +77,32 @@ impl CallScope<'_> {
 impl Sandbox {
     /// Begins a start or a call. Call it within the work of [`Loaded::run`], and run the guest's code in the result.
     pub(super) fn begin_call<'a>(&mut self, loaded: &'a Loaded) -> CallScope<'a> {
-        let host = self.store.data_mut();
-        GuestState::begin_call(host);
+        let (state, _) = GuestState::split(self.store.data_mut());
+        // Forgets what could be mistaken for the cause of a trap in this call.
+        state.meter.begin_call();
+        state.printed.begin_call();
         if let Some(call) = CallContext::current() {
             self.outputs.iter().flatten().for_each(|output| output.begin_call(call.caller.call()));
-            host.bellwether().ctx.set_caller(call.caller.clone());
-            GuestState::meter(host).report_to(&call.meters);
+            state.bellwether.caller = Some(call.caller.clone());
+            state.meter.report_to(&call.meters);
         }
         CallScope {
             loaded,
-            has_heap: GuestState::of(host).code.component.footprint.has_heap,
-            system_access: GuestState::of(host).system_access.clone(),
-            observer: host.bellwether().ctx.observer.clone(),
+            has_heap: state.code.component.footprint.has_heap,
+            system_access: state.system_access.clone(),
+            observer: state.bellwether.observer.clone(),
         }
     }
 
-    /// Readies a started instance for its next call. Call it on the caller's tokio runtime.
+    /// Begins the counts of a started instance again, for its next call. It keeps its locks and its data. Call it on the caller's
+    /// tokio runtime.
     pub(super) fn renew_limits(&mut self) {
         self.resume();
-        GuestState::renew_limits(&mut self.store);
+        let state = GuestState::of(self.store.data());
+        let CallLimits { output, call_bytes, .. } = state.meter.current_limits();
+        state.printed.renew(output);
+        self.store.set_hostcall_fuel(usize::try_from(call_bytes).unwrap_or(usize::MAX));
+        self.store.data_mut().bellwether().reset_counts();
     }
 
     /// Whether other calls may wait for it.
@@ -112,7 +119,9 @@ impl Sandbox {
 
     /// Readies an instance that has waited. Call it on the caller's tokio runtime.
     pub(super) fn resume(&mut self) {
-        at_home(|| GuestState::resume(&mut self.store));
+        // Otherwise it would yield at once, for the epochs that have passed meanwhile.
+        self.store.set_epoch_deadline(1);
+        at_home(|| self.store.data_mut().bellwether().ctx.move_here());
     }
 
     /// Call it between the start of the instance and its first call, if it may be used again.

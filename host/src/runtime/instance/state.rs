@@ -14,7 +14,7 @@ use super::limits::{GuestMeter, next_epoch};
 use super::withdrawal::SystemAccess;
 use crate::error::Error;
 use crate::guest::observer::{ObservedCode, Observers};
-use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits, Directory};
+use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, Directory};
 use crate::runtime::Tenant;
 use crate::runtime::cpu::time_slice;
 use crate::runtime::error::{GuestError, MemoryRefusal};
@@ -36,7 +36,7 @@ pub(crate) struct GuestState {
     pub(crate) code: Arc<GuestCode>,
     network: NetworkAccess,
     pub(crate) system_access: Option<Arc<SystemAccess>>,
-    bellwether: BellwetherCtx,
+    pub(super) bellwether: BellwetherCtx,
     pub(crate) printed: OutputQuota,
     pub(crate) meter: GuestMeter,
     #[cfg(feature = "http")]
@@ -76,13 +76,12 @@ impl GuestState {
         // A quota already limits locks and caches. This limits the resources that WASI adds.
         let max = limits.resources.saturating_add(WASI_RESOURCES);
         table.set_max_capacity(usize::try_from(max).unwrap_or(usize::MAX));
-        let bellwether =
-            BellwetherCtx::taking_caches(tenant.locks(), tenant.caches(), grant, &limits).account(&tenant.state.account);
+        let bellwether = BellwetherCtx::taking_caches(tenant.locks(), tenant.caches(), grant, &limits);
         let state = Self {
             code: Arc::clone(code),
             network,
             system_access,
-            bellwether: bellwether.following(live.clone()).with_ticker(&tenant.runtime.code.ticker),
+            bellwether: bellwether.in_runtime(&tenant.state.account, &tenant.runtime.code.ticker).following(live.clone()),
             printed,
             meter: GuestMeter::of_tenant(&limits, &tenant.state.account).following(&live),
             #[cfg(feature = "http")]
@@ -99,13 +98,6 @@ impl GuestState {
             observe(&mut store, Arc::clone(observers), code);
         }
         Ok(store)
-    }
-
-    /// Forgets what could be mistaken for the cause of a trap in the next call.
-    pub(crate) fn begin_call(host: &mut Host) {
-        let state = Self::split(host).0;
-        state.meter.begin_call();
-        state.printed.begin_call();
     }
 
     /// Ends a call that has returned, so that the next one is a run of its own. An error says why no further call may follow.
@@ -133,29 +125,13 @@ impl GuestState {
         Ok(())
     }
 
-    /// Begins the counts of a started instance again, for its next call. It keeps its locks and its data.
-    pub(crate) fn renew_limits(store: &mut Store<Host>) {
-        let state = Self::of(store.data());
-        let CallLimits { output, call_bytes, .. } = state.meter.current_limits();
-        state.printed.renew(output);
-        store.set_hostcall_fuel(usize::try_from(call_bytes).unwrap_or(usize::MAX));
-        store.data_mut().bellwether().reset_counts();
-    }
-
-    /// Readies an instance that has waited. Call it on the caller's tokio runtime.
-    pub(crate) fn resume(store: &mut Store<Host>) {
-        // Otherwise it would yield at once, for the epochs that have passed meanwhile.
-        store.set_epoch_deadline(1);
-        Self::split(store.data_mut()).0.bellwether.move_here();
-    }
-
     #[allow(clippy::expect_used, reason = "only `new_store` creates hosts")]
     pub(crate) fn of(host: &Host) -> &Self {
         bellwether_wasi::state(host).downcast_ref().expect("every host has this state")
     }
 
     #[allow(clippy::expect_used, reason = "only `new_store` creates hosts")]
-    fn split(host: &mut Host) -> (&mut Self, WasiCtxView<'_>) {
+    pub(super) fn split(host: &mut Host) -> (&mut Self, WasiCtxView<'_>) {
         let (state, wasi) = bellwether_wasi::split(host);
         (state.downcast_mut().expect("every host has this state"), wasi)
     }
