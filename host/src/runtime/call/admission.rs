@@ -13,15 +13,15 @@ use super::capacity::{Capacity, Slots};
 use super::context::CallContext;
 use super::meter::Meters;
 use super::permits::{Permits, SharedLimits, free_capacity};
-use super::ranking::{CallProfile, Origin, Ranking, Shedding};
-use super::refusal::{Overload, Refusal};
+use super::ranking::{Origin, Ranking, Shedding};
+use super::refusal::{Refusal, Reporting};
 use super::supervisor::Deadline;
 use crate::account::Account;
 use crate::account::turns::Turns;
 use crate::engine::budget::{Amount, BUDGET, ProcessBudget, Purpose};
 use crate::engine::{MemoryPool, PoolPermit};
 use crate::runtime::cpu::route::Route;
-use crate::runtime::cpu::scheduler::Limit;
+use crate::runtime::cpu::scheduler::{Limit, TimeLimits};
 use crate::runtime::cpu::threads::at_home;
 use crate::runtime::loaded::{GuestCode, Loaded};
 use crate::runtime::{CallMeter, GuestError, GuestPolicy, metrics};
@@ -38,7 +38,7 @@ impl Loaded {
     pub(crate) async fn admit(&self, origin: Origin<'_>, route: Route) -> Result<Call, Refusal> {
         let outer = CallContext::current().filter(|_| !matches!(origin, Origin::WarmStart));
         let depth = outer.as_deref().map_or(0, CallContext::depth);
-        let rank = |policy: &GuestPolicy| CallProfile { origin, depth, deadline: policy.call_limits.deadline }.rank();
+        let rank = |policy: &GuestPolicy| Ranking::of(origin, depth, policy.call_limits.deadline);
         let mut policy = self.tenant.current_policy();
         let (mut ranking, mut permits) = (rank(&policy), Permits::default());
         if depth > MAX_DEPTH {
@@ -55,7 +55,7 @@ impl Loaded {
         if let Some((limit, time)) = self.hopeless_limit(&ranking, route) {
             drop(permits);
             // Boxed, so that calls that need not wait stay small.
-            return Err(Box::pin(self.shed(time, Overload { limit, reporting: ranking.reporting })).await);
+            return Err(Box::pin(self.shed(limit, time, ranking.reporting)).await);
         }
         let limits = policy.call_limits;
         let meters = match origin {
@@ -117,13 +117,13 @@ impl Loaded {
 
     /// The time limit that a new call would miss, and the time that the call has.
     fn hopeless_limit(&self, ranking: &Ranking, route: Route) -> Option<(Limit, Duration)> {
-        let limits = ranking.time_limits();
+        let limits = TimeLimits { deadline: ranking.deadline, response: ranking.http_response };
         let (_, time) = limits.in_order().next().filter(|_| ranking.shedding != Shedding::Never)?;
         Some((self.placement.refuses(limits, route)?, time))
     }
 
-    async fn shed(&self, time: Duration, overload: Overload) -> Refusal {
-        let refusal = overload.refuse(Some(self.account()), &self.name);
+    async fn shed(&self, limit: Limit, time: Duration, reporting: Reporting) -> Refusal {
+        let refusal = Refusal::overload(&self.name, Some(self.account()), limit, reporting);
         metrics::count_refused(&refusal.error);
         at_home(|| tokio::time::sleep(REFUSING.min(time / 10))).await;
         refusal

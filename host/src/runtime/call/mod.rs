@@ -18,10 +18,10 @@ use tracing::{Instrument as _, Span};
 use self::context::CallContext;
 use self::permits::Permits;
 use self::ranking::{Ranking, Shedding};
-use self::refusal::Overload;
+use self::refusal::Refusal;
 use self::supervisor::{Deadline, Returned, Supervisor};
 use super::cpu::route::Route;
-use super::cpu::scheduler::{Attendance, TimeLimits, Treatment};
+use super::cpu::scheduler::{Attendance, Refuse, TimeLimits, Treatment};
 use super::cpu::threads::Run;
 use super::loaded::Loaded;
 use super::{GuestError, metrics};
@@ -96,15 +96,11 @@ impl Loaded {
         let ranked = call.ranking.deadline.and(deadline);
         let limits = TimeLimits { deadline: ranked.map(|it| it.at), response: http_response.map(|it| Deadline::after(it).at) };
         let earlier = limits.in_order().next().filter(|_| shedding == Shedding::UntilItRuns);
-        let overload = earlier.map(|(limit, _)| Overload { limit, reporting });
-        let treatment = Treatment {
-            limits,
-            attendance: call.attendance.take(),
-            route: call.route,
-            is_awaited,
-            may_hold_locks: holds_locks,
-            refusal: overload.map(Overload::in_scheduler),
-        };
+        let refusal = earlier.map(|(limit, _)| -> Refuse<_> {
+            Box::new(move |account, guest| Err(Refusal::overload(guest, account, limit, reporting).error))
+        });
+        let (attendance, route) = (call.attendance.take(), call.route);
+        let treatment = Treatment { limits, attendance, route, is_awaited, may_hold_locks: holds_locks, refusal };
         let running = RunningCall { work, call, account: Arc::clone(self.account()), has_begun: false }.instrument(span);
         let run = Run::new(Box::pin(running), treatment, Arc::clone(&self.placement), self.tenant.runtime.ending_guests.clone());
         Supervisor { guest: &self.name, deadline, account: Some(self.account()), is_measured }.watch(run)

@@ -1,4 +1,4 @@
-//! Describes a call, and ranks it for all limits. Only [`CallProfile::rank`] decides that others wait for a call, so that it may pass.
+//! Describes a call, and ranks it for all limits. Only [`Ranking::of`] decides that others wait for a call, so that it may pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::refusal::Reporting;
 use crate::account::turns::{Rank, Turns};
 use crate::guest::CallLimits;
-use crate::runtime::cpu::scheduler::TimeLimits;
 
 /// How long a turn is kept for a nested call that is not polled. A guest's imports are not polled while it computes or pauses.
 const COLLECTING: Duration = Duration::from_secs(1);
@@ -48,16 +47,6 @@ pub(crate) struct RequestLimits<'a> {
     pub(crate) response: Duration,
 }
 
-/// All that the limits know of a call.
-#[derive(Clone, Copy)]
-pub(super) struct CallProfile<'a> {
-    pub(super) origin: Origin<'a>,
-    /// How many calls are around it.
-    pub(super) depth: usize,
-    /// That of its policy.
-    pub(super) deadline: Option<Duration>,
-}
-
 /// How each limit treats a call. `reserve_instances` treats all alike: it promises a number of instances, so no call may pass it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ranking {
@@ -92,13 +81,13 @@ pub(super) enum Shedding {
     UntilItRuns,
 }
 
-impl CallProfile<'_> {
-    pub(super) fn rank(self) -> Ranking {
-        let Self { origin, depth, deadline } = self;
+impl Ranking {
+    /// Ranks a call with `depth` calls around it. The `deadline` is that of its policy.
+    pub(super) fn of(origin: Origin<'_>, depth: usize, deadline: Option<Duration>) -> Self {
         let is_nested = depth > 0;
         let is_start = matches!(origin, Origin::TrialStart { .. } | Origin::WarmStart);
         let holds_locks = matches!(origin, Origin::Instance { holds_locks: true });
-        Ranking {
+        Self {
             // The requests that have the permits may wait for the call around this one. The tenant's quotas bound such calls.
             request: if is_nested { Rank::Needed } else { Rank::Outer },
             turn: match origin {
@@ -125,12 +114,6 @@ impl CallProfile<'_> {
                 _ => Reporting::CountAndLog,
             },
         }
-    }
-}
-
-impl Ranking {
-    pub(super) fn time_limits(&self) -> TimeLimits {
-        TimeLimits { deadline: self.deadline, response: self.http_response }
     }
 }
 
@@ -163,7 +146,7 @@ mod tests {
             (trial, 0, (Rank::Outer, None, Shedding::Never, true)),
             (Origin::WarmStart, 0, (Rank::Outer, None, Shedding::Never, true)),
         ] {
-            let Ranking { request, turn, shedding, is_awaited, .. } = CallProfile { origin, depth, deadline: None }.rank();
+            let Ranking { request, turn, shedding, is_awaited, .. } = Ranking::of(origin, depth, None);
             assert_eq!((request, turn, shedding, is_awaited), expected);
         }
     }

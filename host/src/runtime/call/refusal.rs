@@ -9,7 +9,7 @@ use super::supervisor::Deadline;
 use crate::account::Account;
 use crate::error::{NoRoom, SpentQuota, TenantClosed};
 use crate::runtime::GuestError;
-use crate::runtime::cpu::scheduler::{Limit, Refuse};
+use crate::runtime::cpu::scheduler::Limit;
 use crate::telemetry::long_wait::MentionedNames;
 use crate::telemetry::recorders::to_recorders;
 
@@ -77,32 +77,6 @@ pub(crate) enum Reporting {
     CountAndLog,
 }
 
-/// What a refusal for overload has to know of its call.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Overload {
-    /// The time limit that the call would miss.
-    pub(super) limit: Limit,
-    pub(super) reporting: Reporting,
-}
-
-impl Overload {
-    /// The refusal of a call that has waited for a thread.
-    pub(super) fn in_scheduler<R: 'static>(self) -> Refuse<Result<R, GuestError>> {
-        Box::new(move |account, guest| Err(self.refuse(account, guest).error))
-    }
-
-    /// Reports the refusal, in the admission or in the scheduler's queue. A guest of an embedder's own linker has no account.
-    pub(super) fn refuse(self, account: Option<&Account>, guest: &str) -> Refusal {
-        let setting = match self.limit {
-            Limit::Deadline => "deadline",
-            Limit::Response | Limit::Patience => "http_response",
-        };
-        let error = GuestError::Overloaded { guest: guest.to_owned(), setting, clients_give_up: self.limit == Limit::Patience };
-        account.inspect(|account| account.count_refusal(Reason::Overload.label()));
-        Refusal { reason: Reason::Overload, error }.report(account.and_then(Account::label), guest, self.reporting)
-    }
-}
-
 /// A call that does not run. The text of its error names the setting.
 #[derive(Debug)]
 pub(crate) struct Refusal {
@@ -122,6 +96,18 @@ impl Refusal {
             reason: Reason::Calls,
             error: GuestError::quota(guest, account.refusal("calls", allowed, None)).with_call_begun(false),
         }
+    }
+
+    /// Also reports the refusal, in the admission or in the scheduler's queue. The call would miss `limit`. A guest of an embedder's
+    /// own linker has no account.
+    pub(super) fn overload(guest: &str, account: Option<&Account>, limit: Limit, reporting: Reporting) -> Self {
+        let setting = match limit {
+            Limit::Deadline => "deadline",
+            Limit::Response | Limit::Patience => "http_response",
+        };
+        let error = GuestError::Overloaded { guest: guest.to_owned(), setting, clients_give_up: limit == Limit::Patience };
+        account.inspect(|account| account.count_refusal(Reason::Overload.label()));
+        Self { reason: Reason::Overload, error }.report(account.and_then(Account::label), guest, reporting)
     }
 
     pub(super) fn reserve_instances(guest: &str) -> Self {

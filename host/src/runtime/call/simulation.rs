@@ -15,7 +15,7 @@ use super::capacity::{Capacity, Slots};
 use super::context::CallContext;
 use super::meter::Meters;
 use super::permits::{Permits, SharedLimits, free_capacity};
-use super::ranking::{CallProfile, Origin, RequestLimits};
+use super::ranking::{Origin, Ranking, RequestLimits};
 use super::refusal::Reason;
 use super::supervisor::Deadline;
 use crate::account::turns::{Rank, Turns};
@@ -197,7 +197,7 @@ impl World {
     /// The steps of `Loaded::admit` and `Loaded::reserve` that take permits.
     async fn admit(&self, guest: &Arc<Guest>, origin: Origin<'_>, outer: Option<Arc<CallContext>>) -> Result<Admitted, Reason> {
         let depth = outer.as_deref().map_or(0, CallContext::depth);
-        let (ranking, mut permits) = (CallProfile { origin, depth, deadline: self.setup.deadline }.rank(), Permits::default());
+        let (ranking, mut permits) = (Ranking::of(origin, depth, self.setup.deadline), Permits::default());
         permits.take_turns(guest, origin, &ranking, outer.as_ref()).await.map_err(|why| why.reason)?;
         let (context, deadline) =
             (CallContext::new(guest, outer, &permits, Meters::default(), None), ranking.deadline.map(Deadline::after));
