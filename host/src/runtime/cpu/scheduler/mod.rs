@@ -164,12 +164,11 @@ impl GuestQueue {
             update(|it, now| it.rules.end_turn(place.id, turn, now));
             starvation::note_turn(guest.tenant);
             if let Poll::Ready(end) = polled {
-                place.finish();
+                place.has_finished = true;
                 return end;
             }
             // Also if the next turn is its own: tokio has to see timers, new tasks and an abort. Any turn wakes the task.
-            let mut has_yielded = false;
-            poll_fn(|_| if std::mem::replace(&mut has_yielded, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+            futures_util::pending!();
         }
     }
 
@@ -223,10 +222,6 @@ impl Place {
             });
             if answer == Answer::Wait { Poll::Pending } else { Poll::Ready(answer) }
         })
-    }
-
-    fn finish(&mut self) {
-        self.has_finished = true;
     }
 }
 
