@@ -10,6 +10,7 @@ use wasmtime::component::Linker;
 
 use super::code::Build;
 use super::linker::PlatformLinkers;
+use super::loader::CodeKey;
 use super::unknown_imports::UnknownImports;
 use crate::engine::{CompiledComponent, Replaceable};
 use crate::error::{Error, Invalid};
@@ -23,7 +24,7 @@ use crate::runtime::instance::pool::Changes;
 use crate::runtime::instance::state::{CloneState, Host};
 use crate::runtime::loaded::Loaded;
 use crate::runtime::run::GuestRun;
-use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
+use crate::runtime::{ComponentDigest, ComponentSource, Tenant, Wasm};
 use crate::util::lock;
 
 /// How long a trial start can take if the policy has no deadline.
@@ -100,7 +101,7 @@ impl<E: Exports> Builds<E> {
         is_lasting: bool,
     ) -> Result<(Arc<Build<E>>, Sandbox), GuestError> {
         let build = self.present(loaded)?;
-        let pools = loaded.code().pools.as_ref().filter(|_| !is_lasting && call.fits_pool);
+        let pools = loaded.tenant.runtime.code.pools.as_ref().filter(|_| !is_lasting && call.fits_pool);
         let (build, pooled) = match pools.and_then(|pools| pools.take(&build, self.imports.as_ref())) {
             Some((copy, pooled)) => (copy, Some(pooled)),
             None => (build, None),
@@ -139,14 +140,22 @@ impl<E: Exports> Builds<E> {
     }
 }
 
-/// The name of the component in errors, and its build.
+/// Reads a guest, checks its pin, and compiles it on a thread that may block. Returns its name for errors, and its build.
 async fn compile<E: Exports>(
     tenant: &Tenant,
     imports: Option<PlatformLinkers>,
     wasm: ComponentSource,
 ) -> Result<(String, Arc<Build<E>>), Error> {
+    let (loader, own) = (&tenant.runtime.loader, &*tenant.state.loading);
     let (runtime, account) = (Arc::clone(&tenant.runtime), tenant.state.account.number);
-    tenant.loading(wasm, move |wasm| Ok((wasm.name(), runtime.code.build(wasm, imports.as_ref(), Some(account))?))).await
+    let load = async {
+        let _place = own.place_for(&wasm).await;
+        let component = loader.fetch(own, wasm).await?;
+        let (digest, wasm) = (component.digest, Wasm::from(component));
+        let build = move || Ok((wasm.name(), runtime.code.build(&wasm, imports.as_ref(), Some(account))?));
+        loader.compile(own, CodeKey::Guest(digest), || tenant.runtime.code.in_use(digest), build).await
+    };
+    tenant.while_loading(load).await.map_err(|why| tenant.named_in(why))
 }
 
 /// Starts a build within the limits of its tenant, and ends it again. That is no call, so it needs no turn.

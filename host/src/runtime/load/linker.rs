@@ -29,7 +29,12 @@ pub(crate) struct PlatformLinkers {
 
 impl Linkers {
     pub(crate) fn new(engine: &Engine) -> wasmtime::Result<Self> {
-        let base = linker(engine)?;
+        let mut base = Linker::new(engine);
+        bellwether_wasi::add_to_linker(&mut base)?;
+        wasi::network::add_to_linker(&mut base)?;
+        #[cfg(feature = "http")]
+        crate::runtime::http::add_to_linker(&mut base)?;
+        crate::guest::add_to_linker(&mut base)?;
         Ok(Self { complete: completed(base.clone()), base })
     }
 
@@ -55,15 +60,4 @@ fn completed(mut linker: Linker<Host>) -> Arc<Linker<Host>> {
         let _ = wasi::logging::add_to_linker(&mut linker, name);
     }
     Arc::new(linker)
-}
-
-/// A linker with all other interfaces of this host.
-fn linker(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
-    let mut linker = Linker::new(engine);
-    bellwether_wasi::add_to_linker(&mut linker)?;
-    crate::runtime::wasi::network::add_to_linker(&mut linker)?;
-    #[cfg(feature = "http")]
-    crate::runtime::http::add_to_linker(&mut linker)?;
-    crate::guest::add_to_linker(&mut linker)?;
-    Ok(linker)
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tracing::Instrument as _;
 
-use super::source::{ComponentSource, FetchedComponent, Wasm};
+use super::source::{ComponentSource, FetchedComponent};
 use crate::component_info::ComponentDigest;
 use crate::engine::{ReadingTrial, check_for_thread};
 use crate::error::Error;
@@ -135,24 +135,6 @@ impl Tenant {
     pub async fn fetch(&self, source: impl Into<ComponentSource>) -> Result<FetchedComponent, Error> {
         let fetch = self.runtime.loader.fetch(&self.state.loading, source.into());
         self.while_loading(fetch).await.map_err(|why| self.named_in(why))
-    }
-
-    /// Reads a guest, checks its pin, and gives its bytes to `load` on a thread that may block. `load` can compile it.
-    pub(crate) async fn loading<T: Send + 'static>(
-        &self,
-        source: ComponentSource,
-        load: impl FnOnce(&Wasm) -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, Error> {
-        let (loader, own) = (&self.runtime.loader, &*self.state.loading);
-        let ended = self.while_loading(async {
-            let _place = own.place_for(&source).await;
-            let component = loader.fetch(own, source).await?;
-            let digest = component.digest;
-            loader
-                .compile(own, CodeKey::Guest(digest), || self.runtime.code.in_use(digest), move || load(&component.into()))
-                .await
-        });
-        ended.await.map_err(|why| self.named_in(why))
     }
 
     /// Adds its id to the error of a load. The id of an unlisted tenant is often the component's own name.

@@ -1,9 +1,6 @@
 //! From bytes to a guest that can be called: [`loader`] fetches a component, [`code`] compiles it, [`linker`] gives it its imports,
 //! and [`builds`] starts it once for a trial.
 
-use self::code::Code;
-use super::loaded::Loaded;
-
 pub(super) mod accepted;
 pub(super) mod builds;
 pub(super) mod check;
@@ -16,9 +13,3 @@ mod pool_overflow;
 pub(super) mod pooled_code;
 pub(super) mod source;
 pub(super) mod unknown_imports;
-
-impl Loaded {
-    pub(super) fn code(&self) -> &Code {
-        &self.tenant.runtime.code
-    }
-}

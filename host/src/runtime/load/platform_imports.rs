@@ -7,7 +7,7 @@ use wasmtime::component::{Component, Linker, ResourceType};
 
 use super::accepted::is_accepted;
 use super::linker::PlatformLinkers;
-use super::pooled_code::{PerPool, PoolKind};
+use super::pooled_code::PoolKind;
 use crate::error::{Error, Invalid};
 use crate::runtime::instance::state::Host;
 use crate::runtime::{Inner, Runtime, Tenant};
@@ -75,7 +75,7 @@ impl Runtime {
             let of_pool = self.inner.code.pools.as_ref().and_then(|pools| pools.linkers(kind));
             of_pool.map(|linkers| linkers.with(imports.clone())).transpose().map_err(|why| refusal(&why))
         };
-        let pooled = PerPool { general: linker(PoolKind::General)?, interpreters: linker(PoolKind::Interpreters)? };
+        let pooled = [linker(PoolKind::General)?, linker(PoolKind::Interpreters)?];
         Ok(Plugins { runtime: Arc::clone(&self.inner), linkers: PlatformLinkers { on_demand, pooled, state: None } })
     }
 

@@ -7,7 +7,6 @@
 //! They use the general pool while theirs is full. Theirs cannot have more places for guests that touch less: wasmtime tells
 //! the touched pages only after it has kept them, and cannot be made to return them.
 
-use std::ops::Index;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -47,12 +46,8 @@ pub(crate) enum PoolKind {
     Interpreters,
 }
 
-/// One value for each pool.
-#[derive(Clone, Default)]
-pub(crate) struct PerPool<T> {
-    pub(crate) general: T,
-    pub(crate) interpreters: T,
-}
+/// One value for each pool, in the order of [`PoolKind`].
+pub(crate) type PerPool<T> = [T; 2];
 
 /// The pools of a runtime.
 pub(crate) struct GuestPools {
@@ -81,17 +76,6 @@ pub(crate) struct PooledBuild<E> {
     copy: OnceLock<Arc<Build<E>>>,
     /// When the period began or will begin, and the starts in it.
     starts: Mutex<(Instant, u32)>,
-}
-
-impl<T> Index<PoolKind> for PerPool<T> {
-    type Output = T;
-
-    fn index(&self, kind: PoolKind) -> &T {
-        match kind {
-            PoolKind::General => &self.general,
-            PoolKind::Interpreters => &self.interpreters,
-        }
-    }
 }
 
 impl<E> Default for PooledBuild<E> {
@@ -156,25 +140,25 @@ impl GuestPools {
         build: &Arc<Build<E>>,
         imports: Option<&PlatformLinkers>,
     ) -> Option<(Arc<Build<E>>, PoolPermit)> {
-        if let Some(copy) = build.pooled[kind].copy.get() {
+        if let Some(copy) = build.pooled[kind as usize].copy.get() {
             let places = self.pool(kind)?.memories.take(&copy.code.component);
             if places.is_none() && matches!(kind, PoolKind::Interpreters) {
                 self.count_overflow();
             }
             return places.map(|places| (Arc::clone(copy), places));
         }
-        if imports.is_none_or(|imports| imports.pooled[kind].is_some())
-            && build.pooled[kind].count_start(Instant::now())
+        if imports.is_none_or(|imports| imports.pooled[kind as usize].is_some())
+            && build.pooled[kind as usize].count_start(Instant::now())
             && let Ok(turn) = Arc::clone(&self.copying).try_acquire_owned()
         {
-            *lock(&build.pooled[kind].starts) = (Instant::now() + RETRY, 0);
+            *lock(&build.pooled[kind as usize].starts) = (Instant::now() + RETRY, 0);
             let (pools, build) = (Arc::clone(self), Arc::clone(build));
-            let linker = imports.and_then(|imports| imports.pooled[kind].clone());
+            let linker = imports.and_then(|imports| imports.pooled[kind as usize].clone());
             // Without a thread, guests go on starting on demand.
             let _ = std::thread::Builder::new().name("bellwether-pool".to_owned()).spawn(move || {
                 let _turn = turn;
                 match pools.copy(kind, &build.code, linker.as_ref()) {
-                    Ok(copy) => drop(build.pooled[kind].copy.set(copy)),
+                    Ok(copy) => drop(build.pooled[kind as usize].copy.set(copy)),
                     Err(why) => tracing::debug!(digest = %build.code.digest, "a guest gets no copy for a pool: {why}"),
                 }
             });
