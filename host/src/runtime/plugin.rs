@@ -250,7 +250,8 @@ impl<W: PluginWorld> Plugin<W> {
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
         let live = self.loaded.run(call, Box::pin(work)).await?;
-        let look = |live: &mut Live<W>| (GuestState::of(live.0.sandbox.store.data()).system_access.clone(), live.holds_locks());
+        let look =
+            |live: &mut Live<W>| (GuestState::of(live.sandbox.store.data()).system_access.clone(), live.sandbox.holds_locks());
         let (access, holds_locks) = live.with(look).unwrap_or_default();
         let watch = access.map(|access| IdleWatch::new(&self.loaded.tenant, access, &live));
         Ok(PluginInstance { loaded: self.loaded.clone(), live: Some(live), holds_locks, watch })
@@ -305,7 +306,7 @@ impl<W: PluginWorld> Plugin<W> {
                 let work = async move {
                     let mut warm = warm;
                     if let Ok(mut started) = start.await
-                        && started.0.sandbox.memory_share().is_none_or(MemoryShare::settle)
+                        && started.sandbox.memory_share().is_none_or(MemoryShare::settle)
                     {
                         warm.fill(started);
                     }
@@ -323,7 +324,7 @@ impl<W: PluginWorld> Plugin<W> {
             match started {
                 Ok(world) => {
                     sandbox.started();
-                    Ok(Live(Box::new(Running { world, sandbox, loaded })))
+                    Ok(Box::new(Running { world, sandbox, loaded }))
                 }
                 Err(why) => Err(loaded.error(sandbox.store.data(), &why, false)),
             }
@@ -396,7 +397,7 @@ impl<W: PluginWorld> PluginInstance<W> {
         let origin = Origin::Instance { holds_locks: self.holds_locks && self.live.is_some() };
         let call = self.loaded.admit(origin, Route::of_function::<F>()).await.inspect_err(|_| {
             // Other calls may wait for its locks.
-            self.live.take_if(|held| held.with(Live::holds_locks).unwrap_or(false));
+            self.live.take_if(|held| held.with(|live| live.sandbox.holds_locks()).unwrap_or(false));
         })?;
         let held = self.live.take().ok_or_else(|| {
             GuestError::start(&self.loaded.name, "this instance has ended in an earlier call: start another one")
@@ -404,11 +405,11 @@ impl<W: PluginWorld> PluginInstance<W> {
         let live = held.take();
         self.check_rights()?;
         let mut live = live.map_err(|why| self.loaded.closed(why))?;
-        live.0.sandbox.renew_limits();
+        live.sandbox.renew_limits();
         let performing = perform(live);
         let work = async move {
             let (mut live, answer) = performing.await?;
-            let holds_locks = live.holds_locks();
+            let holds_locks = live.sandbox.holds_locks();
             Ok((held.put(live).ok().map(|()| held), holds_locks, answer))
         };
         let (live, holds_locks, answer) = self.loaded.run(call, Box::pin(work)).await?;
@@ -422,9 +423,9 @@ impl<W: PluginWorld> PluginInstance<W> {
 type Starting<W> = BoxFuture<'static, Result<Live<W>, GuestError>>;
 
 /// A running instance. It moves with every call, so it is behind a pointer.
-pub(super) struct Live<W>(Box<Running<W>>);
+type Live<W> = Box<Running<W>>;
 
-struct Running<W> {
+pub(super) struct Running<W> {
     world: W,
     sandbox: Sandbox,
     loaded: Loaded,
@@ -432,48 +433,44 @@ struct Running<W> {
 
 impl<W> AsMut<Sandbox> for Live<W> {
     fn as_mut(&mut self) -> &mut Sandbox {
-        &mut self.0.sandbox
+        &mut self.sandbox
     }
 }
 
-impl<W: PluginWorld> Live<W> {
-    fn holds_locks(&mut self) -> bool {
-        self.0.sandbox.holds_locks()
-    }
-
+impl<W: PluginWorld> Running<W> {
     /// Ends the instance, unless it has a ticket and can serve another call.
-    pub(super) fn end_call<R>(self, ticket: Option<Ticket<Self>>, answer: R) -> R {
+    pub(super) fn end_call<R>(self: Box<Self>, ticket: Option<Ticket<Live<W>>>, answer: R) -> R {
         if let Some(ticket) = ticket {
             ticket.end_call(self);
         }
         answer
     }
 
-    pub(super) async fn perform<R, F>(mut self, function: F) -> Result<(Self, R), GuestError>
+    pub(super) async fn perform<R, F>(mut self: Box<Self>, function: F) -> Result<(Live<W>, R), GuestError>
     where
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>>,
     {
-        let Running { world, sandbox, loaded } = &mut *self.0;
+        let Running { world, sandbox, loaded } = &mut *self;
         let (scope, store) = (sandbox.begin_call(loaded), &mut sandbox.store);
         let answer = scope.run(pin!(function(world, store))).await?;
         self.end(answer)
     }
 
-    async fn perform_concurrent<R, F>(mut self, function: F) -> Result<(Self, R), GuestError>
+    async fn perform_concurrent<R, F>(mut self: Box<Self>, function: F) -> Result<(Live<W>, R), GuestError>
     where
         R: Send,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send,
     {
-        let Running { world, sandbox, loaded } = &mut *self.0;
+        let Running { world, sandbox, loaded } = &mut *self;
         let (scope, store) = (sandbox.begin_call(loaded), &mut sandbox.store);
         let answer = scope.run(pin!(store.run_concurrent(async |store| function(world, store).await))).await?.flatten();
         self.end(answer)
     }
 
-    fn end<R>(self, answer: wasmtime::Result<R>) -> Result<(Self, R), GuestError> {
+    fn end<R>(self: Box<Self>, answer: wasmtime::Result<R>) -> Result<(Live<W>, R), GuestError> {
         match answer {
             Ok(answer) => Ok((self, answer)),
-            Err(why) => Err(self.0.loaded.error(self.0.sandbox.store.data(), &why, true)),
+            Err(why) => Err(self.loaded.error(self.sandbox.store.data(), &why, true)),
         }
     }
 }
