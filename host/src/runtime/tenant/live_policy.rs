@@ -1,7 +1,7 @@
 //! The policies of a tenant while they change: its own, and those that `with_policy` gave to some of its guests.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -26,7 +26,7 @@ pub(crate) struct LivePolicy {
 pub(super) type Combination = fn(&GuestPolicy, &GuestPolicy) -> GuestPolicy;
 
 impl LivePolicy {
-    fn new(policy: GuestPolicy, given: Option<(GuestPolicy, Combination)>) -> Arc<Self> {
+    pub(super) fn new(policy: GuestPolicy, given: Option<(GuestPolicy, Combination)>) -> Arc<Self> {
         // An instance takes the limits that it was made with for those of change 0. That holds only for the tenant's own policy.
         let changes = AtomicU64::new(given.is_some().into());
         let given = given.map(|(given, combine)| (Mutex::new(given), combine));
@@ -71,30 +71,17 @@ impl PolicySource for LivePolicy {
     }
 }
 
-/// All policies of a tenant.
+/// All policies of a tenant. The lock around this puts their changes in one order.
 pub(super) struct Policies {
-    pub(super) of_tenant: Arc<LivePolicy>,
-    /// Its lock puts the changes in one order.
-    of_guests: Mutex<WeakSet<LivePolicy>>,
-}
-
-/// The right to change the policies of a tenant. Others wait until this is dropped.
-pub(super) struct PoliciesGuard<'a> {
-    of_tenant: &'a LivePolicy,
-    of_guests: MutexGuard<'a, WeakSet<LivePolicy>>,
+    of_tenant: Arc<LivePolicy>,
+    of_guests: WeakSet<LivePolicy>,
 }
 
 impl Policies {
-    pub(super) fn new(policy: GuestPolicy) -> Self {
-        Self { of_tenant: LivePolicy::new(policy, None), of_guests: Mutex::default() }
+    pub(super) fn new(of_tenant: &Arc<LivePolicy>) -> Mutex<Self> {
+        Mutex::new(Self { of_tenant: Arc::clone(of_tenant), of_guests: WeakSet::default() })
     }
 
-    pub(super) fn lock(&self) -> PoliciesGuard<'_> {
-        PoliciesGuard { of_tenant: &self.of_tenant, of_guests: lock(&self.of_guests) }
-    }
-}
-
-impl PoliciesGuard<'_> {
     /// Adds a policy for some guests.
     pub(super) fn add(&self, policy: GuestPolicy, combine: Combination) -> Arc<LivePolicy> {
         let live = LivePolicy::new(combine(&policy, &self.of_tenant.current()), Some((policy, combine)));

@@ -1,6 +1,6 @@
 //! Tenants: everything that a runtime keeps for one customer.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -19,6 +19,7 @@ use crate::error::{Error, Invalid, TenantClosed};
 use crate::guest::Directory;
 use crate::lock::Locks;
 use crate::names::{COMPANION, Prefix, check_name, prefix_of_tenant};
+use crate::util::lock;
 
 pub(super) mod held;
 mod intersection;
@@ -66,7 +67,8 @@ pub struct Tenant {
 /// The runtime lists this part, so it must not keep the runtime alive.
 pub(super) struct TenantState {
     pub(super) account: Arc<Account>,
-    policies: Policies,
+    own_policy: Arc<LivePolicy>,
+    policies: Mutex<Policies>,
     pub(super) locks: Locks,
     pub(super) stages: TenantStages,
     pub(super) calls: Arc<Turns>,
@@ -181,14 +183,16 @@ impl Tenant {
         let (caches, changes) = (runtime.caches(), Arc::default());
         caches.warn_of_replaced_keys(account.id(), policy.keyring.as_ref(), |cache| policy.grant.caches.contain(cache));
         let own_caches = policy.own_caches(&caches, prefix.clone());
+        let (max_calls, own_policy) = (policy.tenant_quotas.calls, LivePolicy::new(policy, None));
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
             stages: TenantStages::new(&own_caches, &account, &changes),
-            calls: Turns::new(policy.tenant_quotas.calls),
+            calls: Turns::new(max_calls),
             changes,
             #[cfg(feature = "http")]
             connections: super::http::Connections::new(&account),
-            policies: Policies::new(policy),
+            policies: Policies::new(&own_policy),
+            own_policy,
             loading: Arc::default(),
             is_listed,
             prefix,
@@ -199,7 +203,7 @@ impl Tenant {
     }
 
     fn of(runtime: &Arc<Inner>, state: Arc<TenantState>) -> Self {
-        let live_policy = Arc::clone(&state.policies.of_tenant);
+        let live_policy = Arc::clone(&state.own_policy);
         Self { runtime: Arc::clone(runtime), live_policy, state }
     }
 
@@ -224,7 +228,7 @@ impl Tenant {
     }
 
     fn with_combined_policy(&self, policy: GuestPolicy, combine: Combination) -> Result<Self, Error> {
-        let policies = self.state.policies.lock();
+        let policies = lock(&self.state.policies);
         let live_policy = policies.add(self.policy_of_some_guests(policy)?, combine);
         Ok(Self { live_policy, ..self.clone() })
     }
@@ -254,7 +258,7 @@ impl Tenant {
         let TenantState { account, calls, policies, changes, .. } = &*self.state;
         account.check_open()?;
         self.check_directories(&policy, &self.current_policy().grant.directories)?;
-        let policies = policies.lock();
+        let policies = lock(policies);
         if self.live_policy.is_of_tenant() {
             let policy = self.policy_of_all_guests(policy)?;
             let quotas = policy.tenant_quotas.clone();
@@ -437,7 +441,7 @@ impl Tenant {
 impl TenantState {
     /// The tenant's own policy.
     pub(super) fn policy(&self) -> Arc<GuestPolicy> {
-        self.policies.of_tenant.current()
+        self.own_policy.current()
     }
 
     fn close_for_shutdown(&self) {
