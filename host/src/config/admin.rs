@@ -58,30 +58,25 @@ pub(super) fn admin(
     admin: Option<file::Admin>,
     tables: &BTreeMap<String, file::Guest>,
     defaults: &GuestPolicy,
-    resolve: &dyn Fn(&Path) -> PathBuf,
+    base: &Path,
 ) -> Result<Option<AdminConfig>, Refused> {
     let Some(file::Admin { listen, token, directory }) = admin else {
         let why = "have no effect without `[admin]`: add that table, or write `[guests.NAME]`";
         return if tables.is_empty() { Ok(None) } else { Err(Refused::Field("plans", why)) };
     };
     let listen = match listen.strip_prefix("unix:") {
-        Some(path) => format!("unix:{}", resolve(Path::new(path)).display()),
+        Some(path) => format!("unix:{}", base.join(path).display()),
         None if token.is_some() => listen,
         None => return Err(Refused::Field("admin.token", "is missing: give the API a token, or let it listen on `unix:PATH`")),
     };
     let plans = tables.iter().map(|(name, table)| {
-        Ok((name.clone(), plan(name, table, defaults, resolve).map_err(|why| why.within(format!("plans.{name}")))?))
+        Ok((name.clone(), plan(name, table, defaults, base).map_err(|why| why.within(format!("plans.{name}")))?))
     });
-    let tokens = token.map(|secret| BearerTokens::of(&secret, resolve)).transpose();
-    Ok(Some(AdminConfig { listen, tokens, directory: resolve(&directory), plans: plans.collect::<Result<_, Refused>>()? }))
+    let tokens = token.map(|secret| BearerTokens::of(&secret, base)).transpose();
+    Ok(Some(AdminConfig { listen, tokens, directory: base.join(directory), plans: plans.collect::<Result<_, Refused>>()? }))
 }
 
-fn plan(
-    name: &str,
-    table: &file::Guest,
-    defaults: &GuestPolicy,
-    resolve: &dyn Fn(&Path) -> PathBuf,
-) -> Result<ConfiguredGuest, Refused> {
+fn plan(name: &str, table: &file::Guest, defaults: &GuestPolicy, base: &Path) -> Result<ConfiguredGuest, Refused> {
     let of_one_tenant = [
         ("component", table.component.is_some()),
         ("sha256", table.sha256.is_some()),
@@ -99,7 +94,7 @@ fn plan(
     if table.directories.iter().any(|directory| directory.write) {
         return Err(Refused::Field("directory", "would let all tenants of the plan write to one place: leave out `write`"));
     }
-    guest_of("plans", name, table, PathBuf::new(), defaults, resolve)
+    guest_of("plans", name, table, PathBuf::new(), defaults, base)
 }
 
 /// Refuses a guest that could reach the data or the requests of the API's tenants.

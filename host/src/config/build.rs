@@ -49,10 +49,10 @@ impl From<Error> for Refused {
     }
 }
 
-/// `resolve` makes paths of the file relative to the working directory.
-pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
+/// The paths of the file are relative to `base`.
+pub(super) fn build(file: file::File, fixed: FixedSettings, base: &Path) -> Result<Config, Refused> {
     let file::File { store, cache, code, .. } = file;
-    let mut registries = registries(file.registries, code.transfer_time, resolve)?;
+    let mut registries = registries(file.registries, code.transfer_time, base)?;
     let mut runtime = Runtime::builder()
         .quorum(quorum(&file.lock))
         .near_limits(near_limits(&cache))
@@ -61,13 +61,12 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         .compile_limits(compile_limits(&code)?)
         .interpreter_pool(code.interpreter_pool.map_or(INTERPRETER_POOL, |size| size.0))
         .trap_unknown_imports(code.trap_unknown_imports)
-        .code_cache(code_cache(code, resolve)?);
+        .code_cache(code_cache(code, base)?);
     runtime.configured_caches =
-        with_encryption(settings_of_all(&cache)?, cache.encryption.as_ref(), resolve).map_err(|why| why.within("cache"))?;
-    let guest_policy = default_policy(&file.guest, resolve)?;
-    let configured = ConfiguredStore::of(&store, resolve).map_err(|why| why.within("store"))?;
-    let lock_store =
-        file.lock_store.map(|store| ConfiguredStore::of_locks(&store, resolve).map_err(|why| why.within("lock_store")));
+        with_encryption(settings_of_all(&cache)?, cache.encryption.as_ref(), base).map_err(|why| why.within("cache"))?;
+    let guest_policy = default_policy(&file.guest, base)?;
+    let configured = ConfiguredStore::of(&store, base).map_err(|why| why.within("store"))?;
+    let lock_store = file.lock_store.map(|store| ConfiguredStore::of_locks(&store, base).map_err(|why| why.within("lock_store")));
     let lock_store = lock_store.transpose()?.map(Box::new);
     if let Some(prefix) = store.prefix {
         Prefix::new(&prefix)?;
@@ -78,7 +77,7 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     }
     for (name, own) in &file.caches {
         let settings = settings_of_one(own, &cache)
-            .and_then(|settings| with_encryption(settings, own.encryption.as_ref(), resolve))
+            .and_then(|settings| with_encryption(settings, own.encryption.as_ref(), base))
             .map_err(|why| why.within(format!("caches.{name}")))?;
         runtime = runtime.cache_settings(name, settings);
     }
@@ -98,20 +97,20 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
             }
             _ => {}
         }
-        match (stage.tenant.take(), configured_stage(stage, &mut registries, resolve)?) {
+        match (stage.tenant.take(), configured_stage(stage, &mut registries, base)?) {
             (Some(tenant), stage) => own_stages.push((tenant, stage)),
             (None, stage) => runtime = runtime.stage_with(&stage.name, stage.source(), stage.options.clone()),
         }
     }
     let guests = file.guests.iter().map(|(name, guest)| {
-        let configured = configured_guest(name, guest, &guest_policy, &mut registries, resolve)
+        let configured = configured_guest(name, guest, &guest_policy, &mut registries, base)
             .map_err(|why| why.within(format!("guests.{name}")))?;
         Ok((name.clone(), configured))
     });
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     tenants::share_settings(&mut guests, &file.guests)?;
-    let http = http_config(file.http, &guests, resolve)?;
-    let admin = admin::admin(file.admin, &file.plans, &guest_policy, resolve)?;
+    let http = http_config(file.http, &guests, base)?;
+    let admin = admin::admin(file.admin, &file.plans, &guest_policy, base)?;
     if admin.is_some() {
         admin::check_guests(&guests, &http.routes)?;
     }
@@ -135,14 +134,10 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     })
 }
 
-fn http_config(
-    http: file::Http,
-    guests: &BTreeMap<String, ConfiguredGuest>,
-    resolve: &dyn Fn(&Path) -> PathBuf,
-) -> Result<HttpConfig, Refused> {
+fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>, base: &Path) -> Result<HttpConfig, Refused> {
     let address = |text: String| text.to_socket_addrs().ok().and_then(|mut found| found.next());
     let unix_socket = http.listen.as_deref().and_then(|text| text.strip_prefix("unix:")).filter(|path| !path.is_empty());
-    let unix_socket = unix_socket.map(|path| resolve(Path::new(path)));
+    let unix_socket = unix_socket.map(|path| base.join(path));
     let listen = http.listen.filter(|_| unix_socket.is_none());
     let listen = listen.map(|text| address(text).ok_or(Refused::Field("http.listen", "is no address: write \"127.0.0.1:8080\"")));
     if http.timeout.is_some_and(|time| time.0.is_zero()) {
@@ -219,11 +214,7 @@ fn quorum(lock: &file::Lock) -> Quorum {
     }
 }
 
-fn configured_stage(
-    stage: file::Stage,
-    registries: &mut Registries,
-    resolve: &dyn Fn(&Path) -> PathBuf,
-) -> Result<ConfiguredStage, Refused> {
+fn configured_stage(stage: file::Stage, registries: &mut Registries, base: &Path) -> Result<ConfiguredStage, Refused> {
     let mut options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared).by_default(stage.by_default);
     options.stated.deadline = stage.deadline.is_some();
     options.stated.memory = stage.memory.is_some();
@@ -231,9 +222,9 @@ fn configured_stage(
     options.format = stage.format;
     Ok(ConfiguredStage {
         name: stage.name,
-        file: locate(&stage.file, registries, resolve).map_err(|why| why.within("stage"))?,
+        file: locate(&stage.file, registries, base).map_err(|why| why.within("stage"))?,
         digest: pin("stage.sha256", stage.sha256.as_deref())?,
-        options: options.settings(stage_settings(stage.settings, resolve)),
+        options: options.settings(stage_settings(stage.settings, base)),
     })
 }
 
@@ -254,17 +245,17 @@ fn stage_limits(stage: &file::Stage) -> Result<StageLimits, Refused> {
     Ok(limits)
 }
 
-fn stage_settings(given: BTreeMap<String, file::Setting>, resolve: &dyn Fn(&Path) -> PathBuf) -> StageSettings {
+fn stage_settings(given: BTreeMap<String, file::Setting>, base: &Path) -> StageSettings {
     given.into_iter().fold(StageSettings::default(), |settings, (name, setting)| match setting {
         file::Setting::Text(text) => settings.text(name, text),
         file::Setting::Integer(number) => settings.text(name, number.to_string()),
         file::Setting::Boolean(truth) => settings.text(name, truth.to_string()),
-        file::Setting::File { file } => settings.file(name, resolve(&file)),
+        file::Setting::File { file } => settings.file(name, base.join(file)),
     })
 }
 
 /// The policy of guests that have no table of their own.
-fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<GuestPolicy, Refused> {
+fn default_policy(guest: &file::Guest, base: &Path) -> Result<GuestPolicy, Refused> {
     const WHY: &str = "is for a guest with a name: give it a table `[guests.NAME]`";
     let named = [
         ("guest.component", guest.component.is_some()),
@@ -279,7 +270,7 @@ fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Re
     ];
     match named.into_iter().find(|(_, given)| *given) {
         Some((field, _)) => Err(Refused::Field(field, WHY)),
-        None => policy_of("guest", guest, &GuestPolicy::default(), resolve).map_err(|why| why.within("guest")),
+        None => policy_of("guest", guest, &GuestPolicy::default(), base).map_err(|why| why.within("guest")),
     }
 }
 
@@ -288,12 +279,12 @@ fn configured_guest(
     guest: &file::Guest,
     defaults: &GuestPolicy,
     registries: &mut Registries,
-    resolve: &dyn Fn(&Path) -> PathBuf,
+    base: &Path,
 ) -> Result<ConfiguredGuest, Refused> {
     let Some(component) = &guest.component else {
         return Err(Refused::Field("component", "is missing: name the .wasm file of the guest"));
     };
-    guest_of("guests", name, guest, locate(component, registries, resolve)?, defaults, resolve)
+    guest_of("guests", name, guest, locate(component, registries, base)?, defaults, base)
 }
 
 /// A table of `[guests]` or `[plans]`.
@@ -303,12 +294,12 @@ pub(super) fn guest_of(
     guest: &file::Guest,
     component: PathBuf,
     defaults: &GuestPolicy,
-    resolve: &dyn Fn(&Path) -> PathBuf,
+    base: &Path,
 ) -> Result<ConfiguredGuest, Refused> {
     if guest.world.is_none() && guest.imports.is_some() {
         return Err(Refused::Field("imports", "needs `world`, which says what a plugin can ask the backend: name that WIT"));
     }
-    let imports = guest.imports.as_ref().map(|imports| ImportsConfig::of(&imports.url, imports.token.as_ref(), resolve));
+    let imports = guest.imports.as_ref().map(|imports| ImportsConfig::of(&imports.url, imports.token.as_ref(), base));
     let table = format!("{tables}.{name}");
     if guest.world.is_none() && guest.world_name.is_some() {
         return Err(Refused::Field("world_name", "has no effect without `world`: name the WIT that has this world"));
@@ -321,11 +312,11 @@ pub(super) fn guest_of(
         stages: Arc::default(),
         digest: pin("sha256", guest.sha256.as_deref())?,
         component,
-        policy: policy_of(&table, guest, defaults, resolve)?,
+        policy: policy_of(&table, guest, defaults, base)?,
         imports: imports.transpose().map_err(|why| Refused::Field("imports.url", why))?,
         table,
-        tokens: guest.token.as_ref().map(|secret| BearerTokens::of(secret, resolve)),
-        world: guest.world.as_ref().map(|path| (resolve(path), guest.world_name.clone())),
+        tokens: guest.token.as_ref().map(|secret| BearerTokens::of(secret, base)),
+        world: guest.world.as_ref().map(|path| (base.join(path), guest.world_name.clone())),
         states_encryption: guest.encryption.is_some(),
     })
 }
@@ -335,12 +326,7 @@ fn pin(field: &'static str, text: Option<&str>) -> Result<Option<ComponentDigest
 }
 
 /// Only limits and quotas come from `defaults`. `reuse` does not, because it lets a request find the data of earlier ones.
-fn policy_of(
-    table: &str,
-    guest: &file::Guest,
-    defaults: &GuestPolicy,
-    resolve: &dyn Fn(&Path) -> PathBuf,
-) -> Result<GuestPolicy, Refused> {
+fn policy_of(table: &str, guest: &file::Guest, defaults: &GuestPolicy, base: &Path) -> Result<GuestPolicy, Refused> {
     if guest.network && !guest.allow.is_empty() {
         return Err(Refused::Field("allow", "has no effect with `network = true`, which allows all hosts: keep one of them"));
     }
@@ -350,7 +336,7 @@ fn policy_of(
     let prefix = guest.prefix.clone().unwrap_or_default();
     Prefix::new(&prefix)?;
     let mut policy = GuestPolicy::default()
-        .grant(grant(guest, resolve)?)
+        .grant(grant(guest, base)?)
         .call_limits(call_limits(guest, defaults.call_limits))
         .prefix(prefix)
         .shared_prefix(guest.shared_prefix == Some(true));
@@ -360,13 +346,13 @@ fn policy_of(
     let env: fn(_, _, _) -> _ = GuestPolicy::env;
     for (field, values, set) in [("env", &guest.env, env), ("config", &guest.config, GuestPolicy::config)] {
         for (name, value) in values {
-            match value.read(resolve) {
+            match value.read(base) {
                 Ok(value) => policy = set(policy, name, value),
                 Err(why) => _ = policy.missing_secret.get_or_insert_with(|| (format!("`{table}.{field}.{name}`"), why)),
             }
         }
     }
-    policy.keyring = keyring(guest.encryption.as_ref().and_then(|given| given.0.as_ref()), resolve)?;
+    policy.keyring = keyring(guest.encryption.as_ref().and_then(|given| given.0.as_ref()), base)?;
     policy.reuse = guest.reuse.unwrap_or(policy.reuse);
     Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas, &defaults.tenant_quotas)?))
 }
@@ -387,9 +373,9 @@ pub(super) fn tenant_quotas(given: &file::Quotas, default: &TenantQuotas) -> Res
     Ok(quotas)
 }
 
-fn grant(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Grant, Refused> {
+fn grant(guest: &file::Guest, base: &Path) -> Result<Grant, Refused> {
     let directory = |directory: &file::Directory| Directory {
-        host: resolve(&directory.host),
+        host: base.join(&directory.host),
         guest: directory.guest.clone(),
         write: directory.write,
     };
@@ -446,13 +432,13 @@ fn compile_limits(code: &file::Code) -> Result<CompileLimits, Refused> {
     Ok(limits)
 }
 
-fn code_cache(code: file::Code, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<CodeCache, Refused> {
+fn code_cache(code: file::Code, base: &Path) -> Result<CodeCache, Refused> {
     match (code.cache, code.directory) {
         (Some(false), None) => Ok(CodeCache::Off),
         (Some(false), Some(_)) => {
             Err(Refused::Field("code.directory", "has no effect with `code.cache = false`: keep one of them"))
         }
-        (_, Some(directory)) => Ok(CodeCache::Directory(resolve(&directory))),
+        (_, Some(directory)) => Ok(CodeCache::Directory(base.join(directory))),
         (_, None) => Ok(CodeCache::User),
     }
 }

@@ -1,6 +1,6 @@
 //! Turns `[cache]` and the tables of `[caches]` into settings.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
@@ -88,12 +88,12 @@ pub(super) fn settings_of_one(own: &OwnCache, cache: &file::Cache) -> Result<Cac
 pub(super) fn with_encryption(
     settings: CacheSettings,
     given: Option<&OrNone<file::Encryption>>,
-    resolve: &dyn Fn(&Path) -> PathBuf,
+    base: &Path,
 ) -> Result<CacheSettings, Refused> {
-    Ok(CacheSettings { encryption: given.map(|given| keyring(given.0.as_ref(), resolve)).transpose()?, ..settings })
+    Ok(CacheSettings { encryption: given.map(|given| keyring(given.0.as_ref(), base)).transpose()?, ..settings })
 }
 
-pub(super) fn keyring(given: Option<&file::Encryption>, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Option<Keyring>, Refused> {
+pub(super) fn keyring(given: Option<&file::Encryption>, base: &Path) -> Result<Option<Keyring>, Refused> {
     let Some(given) = given else { return Ok(None) };
     let source = match (&given.key_file, &given.key_env) {
         _ if !cfg!(feature = "encryption") => {
@@ -102,7 +102,7 @@ pub(super) fn keyring(given: Option<&file::Encryption>, resolve: &dyn Fn(&Path) 
                 "is not built into this program: turn on bellwether's feature `encryption`",
             ));
         }
-        (Some(file), None) => KeySource::File(resolve(file)),
+        (Some(file), None) => KeySource::File(base.join(file)),
         (None, Some(name)) => KeySource::Variable(name.clone()),
         _ => return Err(Refused::Field("encryption", "needs either `key_file` or `key_env`: give one of them")),
     };

@@ -24,18 +24,13 @@ impl ImportsConfig {
     /// # Errors
     /// A clause about the address.
     pub fn new(url: &str, token_file: Option<&Path>) -> Result<Self, &'static str> {
-        Self::of(url, token_file.map(|file| GuestValue::File { file: file.to_owned() }).as_ref(), &Path::to_owned)
+        Self::of(url, token_file.map(|file| GuestValue::File { file: file.to_owned() }).as_ref(), Path::new(""))
     }
 
-    pub(super) fn of(url: &str, token: Option<&GuestValue>, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, &'static str> {
-        let token = token.map(|secret| token::lines(secret, resolve).map(|mut tokens| tokens.swap_remove(0))).transpose();
+    pub(super) fn of(url: &str, token: Option<&GuestValue>, base: &Path) -> Result<Self, &'static str> {
+        let token = token.map(|secret| token::lines(secret, base).map(|mut tokens| tokens.swap_remove(0))).transpose();
         if let Some(path) = url.strip_prefix("unix:").filter(|path| !path.is_empty()) {
-            return Ok(Self {
-                socket: Some(resolve(Path::new(path))),
-                authority: "localhost".to_owned(),
-                path: "/".to_owned(),
-                token,
-            });
+            return Ok(Self { socket: Some(base.join(path)), authority: "localhost".to_owned(), path: "/".to_owned(), token });
         }
         let url = url.parse::<http::Uri>().ok().filter(|url| url.scheme_str() == Some("http") && url.query().is_none());
         match url.as_ref().and_then(|url| Some((url.authority()?.as_str(), url.path().trim_end_matches('/')))) {

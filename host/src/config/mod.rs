@@ -4,7 +4,7 @@
 //! errors.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use self::store::ConfiguredStore;
 use crate::error::{Error, Invalid};
@@ -261,8 +261,7 @@ fn read(text: &str, what: &str, directory: &Path) -> Result<Config, Error> {
     }
     let file = toml::from_str::<file::File>(text).map_err(|why| refuse(explain::parse_error(text, &why)))?;
     let table = toml::from_str(text).map_err(|why| refuse(explain::parse_error(text, &why)))?;
-    let resolve = |path: &Path| -> PathBuf { directory.join(path) };
-    build::build(file, FixedSettings::of(&table), &resolve).map_err(|why| match why {
+    build::build(file, FixedSettings::of(&table), directory).map_err(|why| match why {
         build::Refused::Error(why) if !matches!(why, Error::Invalid(Invalid::Config { .. })) => why,
         why => refuse(explain::refusal(text, "", why)),
     })

@@ -14,7 +14,7 @@ use crate::store::address::{password_of, read_password};
 pub(super) fn registries(
     tables: BTreeMap<String, file::Registry>,
     transfer_time: Option<Time>,
-    resolve: &dyn Fn(&Path) -> PathBuf,
+    base: &Path,
 ) -> Result<Registries, Refused> {
     let mut registries = Registries::default();
     if let Some(Time(time)) = transfer_time {
@@ -25,20 +25,15 @@ pub(super) fn registries(
     }
     for (host, table) in tables {
         let listed = Registry::new(&host).map_err(|why| Refused::from(why).within("registries"))?;
-        registries =
-            registries.with(with_settings(listed, table, resolve).map_err(|why| why.within(format!("registries.{host}")))?);
+        registries = registries.with(with_settings(listed, table, base).map_err(|why| why.within(format!("registries.{host}")))?);
     }
     Ok(registries)
 }
 
 /// Where a component is. The registry of a reference is allowed by that, because the platform has written it.
-pub(super) fn locate(
-    written: &Path,
-    registries: &mut Registries,
-    resolve: &dyn Fn(&Path) -> PathBuf,
-) -> Result<PathBuf, Refused> {
+pub(super) fn locate(written: &Path, registries: &mut Registries, base: &Path) -> Result<PathBuf, Refused> {
     if !Reference::is_meant_by(written) {
-        return Ok(resolve(written));
+        return Ok(base.join(written));
     }
     let reference = written.to_string_lossy().parse().map_err(|why: Error| {
         let why = why.registry().map_or_else(|| why.to_string(), ToString::to_string);
@@ -48,7 +43,7 @@ pub(super) fn locate(
     Ok(written.to_owned())
 }
 
-fn with_settings(mut registry: Registry, table: file::Registry, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Registry, Refused> {
+fn with_settings(mut registry: Registry, table: file::Registry, base: &Path) -> Result<Registry, Refused> {
     let file::Registry { plain_http, user, password_env, password_file } = table;
     if let Some(is_plain) = plain_http {
         registry = registry.plain_http(is_plain);
@@ -57,7 +52,7 @@ fn with_settings(mut registry: Registry, table: file::Registry, resolve: &dyn Fn
         Ok(password) => Ok(Login::new(user, password_of(&password))),
         Err(why) => Err(io::Error::other(format!("{from}: {why}"))),
     };
-    match (user, password_env, password_file.map(|file| resolve(&file))) {
+    match (user, password_env, password_file.map(|file| base.join(file))) {
         (None, None, None) => Ok(registry),
         (Some(user), Some(name), None) => Ok(registry.login_from(move || {
             // The text of the error could contain the password.

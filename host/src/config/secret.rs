@@ -41,12 +41,12 @@ impl Secret {
 
 impl GuestValue {
     /// An error continues a sentence about its setting, and has no part of the value.
-    pub(super) fn read(&self, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<String, String> {
+    pub(super) fn read(&self, base: &Path) -> Result<String, String> {
         let (source, secret) = match self {
             Self::Text(text) => return Ok(text.clone()),
             Self::Variable { env } => (format!("the environment variable {env}"), read_variable(env, "the value")),
             Self::File { file } => {
-                let file = resolve(file);
+                let file = base.join(file);
                 // A pipe would block every command that reads the configuration.
                 let is_special = file.metadata().is_ok_and(|found| !found.is_file());
                 let secret = if is_special { Err("is no regular file: name one".to_owned()) } else { read_password(&file) };

@@ -20,9 +20,9 @@ pub(super) struct ConfiguredStore {
 }
 
 impl ConfiguredStore {
-    pub(super) fn of(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
+    pub(super) fn of(store: &file::Store, base: &Path) -> Result<Self, Refused> {
         let is_named = store.url.is_some() || store.url_env.is_some();
-        let secrets = secrets(store, is_named, resolve)?;
+        let secrets = secrets(store, is_named, base)?;
         if store.url.is_some() && store.url_env.is_some() {
             return Err(Refused::Field("url_env", "excludes `url`: keep one of them"));
         }
@@ -32,7 +32,7 @@ impl ConfiguredStore {
         Ok(Self { builder, url_env: store.url_env.clone(), secrets, is_named })
     }
 
-    pub(super) fn of_locks(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
+    pub(super) fn of_locks(store: &file::Store, base: &Path) -> Result<Self, Refused> {
         // The default, a store in memory, would exclude no other process.
         if store.url.is_none() && store.url_env.is_none() {
             return Err(Refused::Field("url", "is missing: give it or `url_env`, or leave the table out"));
@@ -40,7 +40,7 @@ impl ConfiguredStore {
         if let Some(field) = store.prefix.as_ref().and(Some("prefix")).or(store.holder.as_ref().and(Some("holder"))) {
             return Err(Refused::Field(field, "applies to both stores: move it to `[store]`"));
         }
-        Self::of(store, resolve)
+        Self::of(store, base)
     }
 
     /// The same settings with this address. Another server does not get the secrets that belong to the configured one.
@@ -94,13 +94,13 @@ impl Default for ConfiguredStore {
     }
 }
 
-fn secrets(store: &file::Store, names_store: bool, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Secrets, Refused> {
+fn secrets(store: &file::Store, names_store: bool, base: &Path) -> Result<Secrets, Refused> {
     let secret =
         |field, variable: &Option<String>, file: &Option<PathBuf>, command: &Option<Vec<String>>| match (variable, file, command)
         {
             (None, None, None) => Ok(None),
             (Some(variable), None, None) => Ok(Some(Secret::Variable(variable.clone()))),
-            (None, Some(file), None) => Ok(Some(Secret::File(resolve(file)))),
+            (None, Some(file), None) => Ok(Some(Secret::File(base.join(file)))),
             (None, None, Some(command)) if command.is_empty() => Err(Refused::Field(field, "is empty: name a program")),
             (None, None, Some(command)) => Ok(Some(Secret::Command(command.clone()))),
             _ => Err(Refused::Field(field, "is not the only password: keep one of `…_env`, `…_file` and `…_command`")),

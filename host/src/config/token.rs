@@ -19,13 +19,13 @@ impl BearerTokens {
     /// # Errors
     /// [`Invalid::Config`] if the file cannot be read, or has a line that is no token.
     pub fn read(file: &Path) -> Result<Self, Error> {
-        let tokens = Self::of(&GuestValue::File { file: file.to_owned() }, &Path::to_owned);
+        let tokens = Self::of(&GuestValue::File { file: file.to_owned() }, Path::new(""));
         tokens.map_err(|why| Invalid::Config { what: "the token".to_owned(), why }.into())
     }
 
     /// An error continues a sentence about the setting, and has no part of the secret.
-    pub(super) fn of(secret: &GuestValue, resolve: &dyn Fn(&Path) -> std::path::PathBuf) -> Result<Self, String> {
-        Ok(Self(lines(secret, resolve)?.iter().map(|token| Sha256::digest(token).into()).collect()))
+    pub(super) fn of(secret: &GuestValue, base: &Path) -> Result<Self, String> {
+        Ok(Self(lines(secret, base)?.iter().map(|token| Sha256::digest(token).into()).collect()))
     }
 
     /// Whether this is one of them.
@@ -36,8 +36,8 @@ impl BearerTokens {
 }
 
 /// The tokens of a secret. There is at least one.
-pub(super) fn lines(secret: &GuestValue, resolve: &dyn Fn(&Path) -> std::path::PathBuf) -> Result<Vec<String>, String> {
-    let text = secret.read(resolve)?;
+pub(super) fn lines(secret: &GuestValue, base: &Path) -> Result<Vec<String>, String> {
+    let text = secret.read(base)?;
     let tokens: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     if tokens.is_empty() || !tokens.iter().all(|token| token.bytes().all(|byte| byte.is_ascii_graphic())) {
         let why = "is empty, or has spaces or other characters than ASCII: write each token on a line of its own. A line that begins \
