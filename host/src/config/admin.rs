@@ -77,15 +77,7 @@ pub(super) fn admin(
 }
 
 fn plan(name: &str, table: &file::Guest, defaults: &GuestPolicy, base: &Path) -> Result<ConfiguredGuest, Refused> {
-    let of_one_tenant = [
-        ("component", table.component.is_some()),
-        ("sha256", table.sha256.is_some()),
-        ("tenant", table.tenant.is_some()),
-        ("prefix", table.prefix.is_some()),
-        ("shared_prefix", table.shared_prefix.is_some()),
-        ("token", table.token.is_some()),
-    ];
-    if let Some((field, _)) = of_one_tenant.into_iter().find(|(_, is_given)| *is_given) {
+    if let Some((field, _)) = table.tenant_settings().into_iter().find(|(_, is_given)| *is_given) {
         return Err(Refused::Field(field, "is not for a plan, because each tenant has its own: leave it out"));
     }
     if table.encryption.as_ref().is_some_and(|keys| keys.0.is_some()) {

@@ -64,7 +64,7 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, base: &Path) -> Resu
         .code_cache(code_cache(code, base)?);
     runtime.configured_caches =
         with_encryption(settings_of_all(&cache)?, cache.encryption.as_ref(), base).map_err(|why| why.within("cache"))?;
-    let guest_policy = default_policy(&file.guest, base)?;
+    let guest_policy = default_policy(&file.guest, base).map_err(|why| why.within("guest"))?;
     let configured = ConfiguredStore::of(&store, base).map_err(|why| why.within("store"))?;
     let lock_store = file.lock_store.map(|store| ConfiguredStore::of_locks(&store, base).map_err(|why| why.within("lock_store")));
     let lock_store = lock_store.transpose()?.map(Box::new);
@@ -256,22 +256,10 @@ fn stage_settings(given: BTreeMap<String, file::Setting>, base: &Path) -> StageS
 
 /// The policy of guests that have no table of their own.
 fn default_policy(guest: &file::Guest, base: &Path) -> Result<GuestPolicy, Refused> {
-    const WHY: &str = "is for a guest with a name: give it a table `[guests.NAME]`";
-    let named = [
-        ("guest.component", guest.component.is_some()),
-        ("guest.sha256", guest.sha256.is_some()),
-        ("guest.tenant", guest.tenant.is_some()),
-        ("guest.prefix", guest.prefix.is_some()),
-        ("guest.shared_prefix", guest.shared_prefix.is_some()),
-        ("guest.token", guest.token.is_some()),
-        ("guest.world", guest.world.is_some()),
-        ("guest.imports", guest.imports.is_some()),
-        ("guest.world_name", guest.world_name.is_some()),
-    ];
-    match named.into_iter().find(|(_, given)| *given) {
-        Some((field, _)) => Err(Refused::Field(field, WHY)),
-        None => policy_of("guest", guest, &GuestPolicy::default(), base).map_err(|why| why.within("guest")),
+    if let Some((field, _)) = guest.named_settings().find(|(_, is_given)| *is_given) {
+        return Err(Refused::Field(field, "is for a guest with a name: give it a table `[guests.NAME]`"));
     }
+    policy_of("guest", guest, &GuestPolicy::default(), base)
 }
 
 fn configured_guest(

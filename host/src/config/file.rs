@@ -1,4 +1,6 @@
 //! The fields of the configuration file. Their doc comments are the descriptions in the schema, which editors show to users.
+//!
+//! No type here has `Debug`, because many fields can be secret.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -10,13 +12,13 @@ use serde::Deserialize;
 use super::units::{OrNone, PerPeriod, Size, Time};
 
 /// Only the version. All other fields are ignored.
-#[derive(Debug, Deserialize)]
+#[derive(Deserialize)]
 pub(super) struct Version {
     pub(super) version: Option<u32>,
 }
 
 /// The configuration of bellwether. Relative paths are relative to this file.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(title = "bellwether.toml")]
 pub(super) struct File {
@@ -67,7 +69,7 @@ pub(super) struct File {
     pub(super) metrics: Metrics,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Store {
     /// The address: `memory:` for the memory of this process; `redis://[user:password@]host[:port][/db]` for a single server, or
@@ -109,7 +111,7 @@ pub(super) struct Store {
     pub(super) response_timeout: Option<Time>,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Lock {
     /// How many of the replicas in service have to confirm each lock: "one", the "majority", "all", or a fixed number, such as
@@ -124,7 +126,7 @@ fn quorum<'de, D: serde::Deserializer<'de>>(written: D) -> Result<Option<Quorum>
     Quorum::deserialize(written).map(Some).map_err(|_| serde::de::Error::custom(forms))
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Quorum {
     Off,
@@ -134,7 +136,7 @@ pub(super) enum Quorum {
     AtLeast(NonZeroU32),
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Cache {
     /// Keeps entries apart from those of other versions, for example "2" in a release whose values have another type. "" is no
@@ -222,7 +224,7 @@ pub(super) struct Cache {
 }
 
 /// The settings of one cache. Those that are left out come from `[cache]`; "none" turns off a time or `herd`.
-#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct OwnCache {
     pub(super) version: Option<String>,
@@ -256,7 +258,7 @@ pub(super) struct OwnCache {
     pub(super) optional_compression: bool,
 }
 
-#[derive(Debug, Clone, Deserialize, JsonSchema)]
+#[derive(Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table with `key_file` or `key_env`")]
 pub(super) struct Encryption {
     /// The file with the keys, as `bellwether cache new-key` creates it. A change of that file applies within a second.
@@ -267,7 +269,7 @@ pub(super) struct Encryption {
     pub(super) plain_entries: Option<PlainEntries>,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum PlainEntries {
     Write,
@@ -275,7 +277,7 @@ pub(super) enum PlainEntries {
     Refuse,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table such as `{ timeout = \"1m\", extend_timeout = \"10s\" }`")]
 pub(super) struct Herd {
     /// How long readers get the old value after an entry has expired.
@@ -284,7 +286,7 @@ pub(super) struct Herd {
     pub(super) extend_timeout: Time,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table such as `{ count = 5, period = \"1m\" }`")]
 pub(super) struct Rate {
     /// How many units a key gains in each period.
@@ -295,7 +297,7 @@ pub(super) struct Rate {
     pub(super) capacity: Option<u32>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Part {
     Herd,
@@ -310,14 +312,14 @@ pub(super) enum Part {
     Rate,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Envelope {
     Standard,
     None,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Stage {
     /// The name of its stages. It provides one for each kind that it exports.
@@ -365,13 +367,6 @@ pub(super) enum Setting {
     File { file: PathBuf },
 }
 
-/// Shows nothing, because a setting can be secret.
-impl std::fmt::Debug for Setting {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Setting")
-    }
-}
-
 /// A text, or the file or the environment variable that has it.
 #[derive(Deserialize, JsonSchema)]
 #[serde(untagged, deny_unknown_fields, expecting = "expected a string in quotes, `{ file = \"…\" }` or `{ env = \"…\" }`")]
@@ -379,13 +374,6 @@ pub(super) enum GuestValue {
     Text(String),
     File { file: PathBuf },
     Variable { env: String },
-}
-
-/// Shows nothing, because its environment and its values for `wasi:config` can be secret.
-impl std::fmt::Debug for Guest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Guest").finish_non_exhaustive()
-    }
 }
 
 /// What a guest may do and use. A table of `[guests]` inherits the limits and quotas of `[guest]`, and "none" lifts one
@@ -482,6 +470,27 @@ pub(super) struct Guest {
     pub(super) quotas: Quotas,
 }
 
+impl Guest {
+    /// The settings that a plan cannot have, and whether each is given.
+    pub(super) fn tenant_settings(&self) -> [(&'static str, bool); 6] {
+        [
+            ("component", self.component.is_some()),
+            ("sha256", self.sha256.is_some()),
+            ("tenant", self.tenant.is_some()),
+            ("prefix", self.prefix.is_some()),
+            ("shared_prefix", self.shared_prefix.is_some()),
+            ("token", self.token.is_some()),
+        ]
+    }
+
+    /// The same for `[guest]`.
+    pub(super) fn named_settings(&self) -> impl Iterator<Item = (&'static str, bool)> {
+        let of_plugins =
+            [("world", self.world.is_some()), ("imports", self.imports.is_some()), ("world_name", self.world_name.is_some())];
+        self.tenant_settings().into_iter().chain(of_plugins)
+    }
+}
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table with `url`")]
 pub(super) struct Imports {
@@ -502,14 +511,7 @@ pub(super) struct Admin {
     pub(super) directory: PathBuf,
 }
 
-/// Shows nothing, because of its token.
-impl std::fmt::Debug for Admin {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Admin").finish_non_exhaustive()
-    }
-}
-
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Quotas {
     /// What it can write to caches in each period. By default there is no limit.
@@ -530,7 +532,7 @@ pub(super) struct Quotas {
     pub(super) wait: Option<Time>,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Directory {
     /// The path on the host.
@@ -542,7 +544,7 @@ pub(super) struct Directory {
     pub(super) write: bool,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Http {
     /// The address that `bellwether serve` listens on: `HOST:PORT`, or `unix:PATH` for a Unix socket.
@@ -571,7 +573,7 @@ pub(super) struct Http {
     pub(super) routes: Vec<Route>,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct HttpCache {
     /// The largest body that is stored.
@@ -589,7 +591,7 @@ pub(super) struct HttpCache {
     pub(super) ignore_parameters: Vec<String>,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Route {
     /// The host of the requests, or `*.example.com` for all hosts below that. By default any.
@@ -605,7 +607,7 @@ pub(super) struct Route {
     pub(super) cache: Option<String>,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Code {
     /// Whether to keep compiled code between starts.
@@ -636,7 +638,7 @@ pub(super) struct Code {
     pub(super) wide_arithmetic: bool,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Registry {
     /// Whether it is reached without TLS. By default that is so only on loopback.
@@ -649,7 +651,7 @@ pub(super) struct Registry {
     pub(super) password_file: Option<PathBuf>,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Metrics {
     /// How many tenants have their usage in metrics under their own name. All others appear as `other`.

@@ -6,14 +6,7 @@ use schemars::transform::RecursiveTransform;
 use serde_json::{Value, json};
 
 use super::VERSION;
-use super::file::File;
-
-/// The settings that a table of `[guests]` can have and `[guest]` cannot. One type parses both.
-const OF_NAMED_GUESTS: [&str; 9] =
-    ["component", "sha256", "tenant", "prefix", "shared_prefix", "token", "world", "world_name", "imports"];
-
-/// How many of these come first, and are not for a plan either.
-const OF_ONE_TENANT: usize = 6;
+use super::file::{File, Guest};
 
 /// The schema, in the draft that most editors for TOML read.
 pub(super) fn schema() -> Value {
@@ -28,10 +21,10 @@ pub(super) fn schema() -> Value {
     tables["version"]["const"] = VERSION.into();
     tables["guests"]["additionalProperties"]["required"] = json!(["component"]);
     if let Some(guest) = tables["guest"]["properties"].as_object_mut() {
-        guest.retain(|name, _| !OF_NAMED_GUESTS.contains(&name.as_str()));
+        guest.retain(|name, _| Guest::default().named_settings().all(|(setting, _)| setting != name));
     }
     if let Some(plan) = tables["plans"]["additionalProperties"]["properties"].as_object_mut() {
-        plan.retain(|name, _| !OF_NAMED_GUESTS[..OF_ONE_TENANT].contains(&name.as_str()));
+        plan.retain(|name, _| Guest::default().tenant_settings().iter().all(|(setting, _)| setting != name));
     }
     if let Some(lock_store) = tables["lock_store"]["properties"].as_object_mut() {
         lock_store.retain(|name, _| name != "prefix" && name != "holder");

@@ -521,7 +521,7 @@ fn config_names_a_store_only_if_somebody_has_chosen_it() {
 
 /// The names that the parser expects in place of a wrong one.
 fn expected(text: &str) -> BTreeSet<String> {
-    let why = toml::from_str::<file::File>(text).unwrap_err();
+    let why = toml::from_str::<file::File>(text).map(drop).unwrap_err();
     let (_, names) = why.message().split_once(", expected ").unwrap_or_else(|| panic!("{text}: {why}"));
     names.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
