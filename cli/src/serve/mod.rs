@@ -46,6 +46,7 @@ mod reload_metrics;
 mod reload_report;
 mod request_record;
 mod request_trace;
+mod route_table;
 mod routes;
 mod server;
 mod slot;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::Runtime;
-use bellwether::config::{HttpRoute, RouteTable, TrustedProxy};
+use bellwether::config::{HttpRoute, TrustedProxy};
 use bellwether::http_cache::HttpCacheLayer;
 use bellwether::runtime::{ResponseBody, problem_response};
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use super::listener::Address;
 use super::plan::{Plan, PlannedGuest};
 use super::plugin::ServedApi;
 use super::request_record::AnyBody;
+use super::route_table::RouteTable;
 use super::slot::Slot;
 use super::tenants::PlannedTenants;
 use crate::failure::Failure;

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::caches::{keyring, near_limits, settings_of_all, settings_of_one, with_encryption};
-use super::explain::most_similar;
+use super::explain::suggestion;
 use super::guests::ConfiguredGuest;
 use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
 use super::store::ConfiguredStore;
 use super::units::{OrNone, Size, Time};
-use super::{BearerTokens, Config, ConfiguredStage, FixedSettings, ImportsConfig, RouteTable, admin, file, isolation, tenants};
+use super::{BearerTokens, Config, ConfiguredStage, FixedSettings, ImportsConfig, admin, file, isolation, tenants};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
@@ -151,38 +151,7 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>, bas
     }
     let trusted_proxies = http.trusted_proxies.iter().map(|text| text.parse()).collect::<Result<Vec<TrustedProxy>, _>>();
     let trusted_proxies = trusted_proxies.map_err(|why| Refused::from(why).within("http.trusted_proxies"))?;
-    let (mut known, mut table, mut kinds) = (Vec::new(), RouteTable::default(), BTreeMap::new());
-    for file::Route { host, path, guest, plugin, cache } in http.routes {
-        let within = |why: Refused| why.within("http.route");
-        if !guests.contains_key(&guest) {
-            let similar = most_similar(&guest, guests.keys().map(String::as_str));
-            let remedy =
-                similar.map_or_else(|| "give it a table `[guests.NAME]`".to_owned(), |name| format!("did you mean {name:?}?"));
-            let why = format!("there is no such guest: {remedy}");
-            return Err(within(Error::from(Invalid::Config { what: format!("the guest {guest:?}"), why }).into()));
-        }
-        let route = HttpRoute::new(host.as_deref(), path.as_deref(), guest, cache);
-        let mut route = route.map_err(|(field, why)| within(Refused::Field(field, why)))?;
-        route.is_plugin = plugin;
-        if plugin && route.cache().is_some() {
-            return Err(within(Refused::Field(
-                "cache",
-                "keeps no result of a plugin: leave it out, and cache inside the plugin",
-            )));
-        }
-        if kinds.insert(route.guest().to_owned(), plugin) == Some(!plugin) {
-            return Err(within(Refused::Field(
-                "plugin",
-                "differs between two routes of one guest: give it to both, or to neither",
-            )));
-        }
-        if let Some(other) = table.insert(&route, route.guest().to_owned()) {
-            let what = format!("the guests {other:?} and {:?}", route.guest());
-            let why = "have the same host and path: give one of them another".to_owned();
-            return Err(within(Error::from(Invalid::Config { what, why }).into()));
-        }
-        known.push(route);
-    }
+    let routes = routes(http.routes, guests).map_err(|why| why.within("http.route"))?;
     Ok(HttpConfig {
         listen: listen.transpose()?,
         unix_socket,
@@ -194,8 +163,35 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>, bas
         shutdown_delay: http.shutdown_delay.map(|time| time.0),
         trusted_proxies,
         caches: http.caches.into_iter().map(|(name, cache)| (name, http_cache(cache))).collect(),
-        routes: known,
+        routes,
     })
+}
+
+fn routes(given: Vec<file::Route>, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<Vec<HttpRoute>, Refused> {
+    let (mut routes, mut places, mut kinds) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    for file::Route { host, path, guest, plugin, cache } in given {
+        if !guests.contains_key(&guest) {
+            let remedy = suggestion(&guest, guests.keys(), "give it a table `[guests.NAME]`");
+            let why = format!("there is no such guest: {remedy}");
+            return Err(Error::from(Invalid::Config { what: format!("the guest {guest:?}"), why }).into());
+        }
+        let route = HttpRoute::new(host.as_deref(), path.as_deref(), guest.clone(), cache);
+        let mut route = route.map_err(|(field, why)| Refused::Field(field, why))?;
+        route.is_plugin = plugin;
+        if plugin && route.cache().is_some() {
+            return Err(Refused::Field("cache", "keeps no result of a plugin: leave it out, and cache inside the plugin"));
+        }
+        if kinds.insert(guest.clone(), plugin) == Some(!plugin) {
+            return Err(Refused::Field("plugin", "differs between two routes of one guest: give it to both, or to neither"));
+        }
+        if let Some(other) = places.insert((route.host().map(str::to_owned), route.path()), guest) {
+            let what = format!("the guests {other:?} and {:?}", route.guest());
+            let why = "have the same host and path: give one of them another".to_owned();
+            return Err(Error::from(Invalid::Config { what, why }).into());
+        }
+        routes.push(route);
+    }
+    Ok(routes)
 }
 
 fn http_cache(cache: file::HttpCache) -> HttpCacheConfig {

@@ -99,6 +99,11 @@ pub(super) fn most_similar<'a>(wrong: &str, names: impl Iterator<Item = &'a str>
     (distance <= 1 + wrong.len() / 4).then_some(name)
 }
 
+/// The remedy for a name that is not among `names`.
+pub(super) fn suggestion<'a>(wrong: &str, names: impl Iterator<Item = &'a String>, otherwise: &str) -> String {
+    most_similar(wrong, names.map(String::as_str)).map_or_else(|| otherwise.to_owned(), |name| format!("did you mean {name:?}?"))
+}
+
 /// A well-formed text that cannot be used: the line of the setting in this table, the problem and the remedy.
 pub(super) fn refusal(text: &str, table: &str, why: Refused) -> String {
     match why {

@@ -82,7 +82,8 @@ impl FromStr for TrustedProxy {
 /// An entry `[[http.route]]`: the requests that a guest answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpRoute {
-    pub(super) host: Host,
+    /// In lower case, and without a dot at its end.
+    host: Option<String>,
     /// Segments without the slashes around them.
     pub(super) path: Vec<String>,
     guest: String,
@@ -90,18 +91,10 @@ pub struct HttpRoute {
     cache: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Host {
-    Any,
-    /// `.example.com` for `*.example.com`.
-    Below(String),
-    Exact(String),
-}
-
 impl HttpRoute {
     /// Gives all requests to this guest.
     pub fn to_guest(guest: impl Into<String>) -> Self {
-        Self { host: Host::Any, path: Vec::new(), guest: guest.into(), is_plugin: false, cache: None }
+        Self { host: None, path: Vec::new(), guest: guest.into(), is_plugin: false, cache: None }
     }
 
     /// An error names the field and the problem.
@@ -111,7 +104,7 @@ impl HttpRoute {
         guest: String,
         cache: Option<String>,
     ) -> Result<Self, (&'static str, &'static str)> {
-        let host = host.map_or(Ok(Host::Any), Host::parse).map_err(|why| ("host", why))?;
+        let host = host.map(checked_host).transpose().map_err(|why| ("host", why))?;
         if cache.as_deref() == Some("") {
             return Err(("cache", "is empty: name a cache, or leave it out"));
         }
@@ -122,7 +115,8 @@ impl HttpRoute {
         if path.contains(['*', '?', '#']) {
             return Err(("path", "is no pattern: write \"/shop\" for that path and all paths below it"));
         }
-        Ok(Self { host, path: segments(path).map(str::to_owned).collect(), guest, is_plugin: false, cache })
+        let path = path.split('/').filter(|segment| !segment.is_empty()).map(str::to_owned).collect();
+        Ok(Self { host, path, guest, is_plugin: false, cache })
     }
 
     /// Keeps the responses in a cache, as their headers say.
@@ -152,7 +146,14 @@ impl HttpRoute {
     /// Whether it is only for some hosts.
     #[must_use]
     pub fn has_host(&self) -> bool {
-        self.host != Host::Any
+        self.host.is_some()
+    }
+
+    /// Its host, or `*.example.com` for all hosts below that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn host(&self) -> Option<&str> {
+        self.host.as_deref()
     }
 
     /// The rest of a matching request's path: `/sell` of `/shop/sell`, for a route at `/shop`.
@@ -168,23 +169,16 @@ impl HttpRoute {
     }
 }
 
-impl Host {
-    fn parse(text: &str) -> Result<Self, &'static str> {
-        let name = text.strip_prefix("*.").unwrap_or(text);
-        // An IPv6 address has colons between its brackets.
-        if name.contains('/') || name.rsplit(']').next().unwrap_or_default().contains(':') {
-            return Err("is more than a host: leave out the scheme, the port and the path");
-        }
-        if name.trim_end_matches('.').is_empty() || name.contains(['*', ' ']) {
-            return Err("is no host: write \"shop.example.com\", or \"*.example.com\" for all hosts below that");
-        }
-        let name = name.trim_end_matches('.').to_ascii_lowercase();
-        Ok(if text.starts_with("*.") { Self::Below(format!(".{name}")) } else { Self::Exact(name) })
+fn checked_host(text: &str) -> Result<String, &'static str> {
+    let name = text.strip_prefix("*.").unwrap_or(text);
+    // An IPv6 address has colons between its brackets.
+    if name.contains('/') || name.rsplit(']').next().unwrap_or_default().contains(':') {
+        return Err("is more than a host: leave out the scheme, the port and the path");
     }
-}
-
-pub(super) fn segments(path: &str) -> impl Iterator<Item = &str> {
-    path.split('/').filter(|segment| !segment.is_empty())
+    if name.trim_end_matches('.').is_empty() || name.contains(['*', ' ']) {
+        return Err("is no host: write \"shop.example.com\", or \"*.example.com\" for all hosts below that");
+    }
+    Ok(text.trim_end_matches('.').to_ascii_lowercase())
 }
 
 #[cfg(test)]

@@ -24,7 +24,6 @@ mod imports;
 mod isolation;
 mod owners;
 mod registries;
-mod route_table;
 mod schema;
 mod secret;
 mod store;
@@ -41,8 +40,6 @@ pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 pub use imports::ImportsConfig;
 #[doc(hidden)]
 pub use owners::ConfiguredOwners;
-#[doc(hidden)]
-pub use route_table::RouteTable;
 pub use tenants::ConfiguredStage;
 pub use token::BearerTokens;
 

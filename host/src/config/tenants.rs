@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::build::{Refused, tenant_quotas};
-use super::explain::most_similar;
+use super::explain::suggestion;
 use super::{ConfiguredGuest, file};
 use crate::error::Error;
 use crate::oci::Registries;
@@ -130,9 +130,7 @@ pub(super) fn complete(guests: &mut Guests, stages: Vec<(String, ConfiguredStage
     let (members, mut of_tenants) = (members(guests), BTreeMap::<_, Vec<ConfiguredStage>>::new());
     for (tenant, stage) in stages {
         if !members.contains_key(&tenant) {
-            let similar = most_similar(&tenant, members.keys().map(String::as_str));
-            let remedy =
-                similar.map_or_else(|| "name the tenant of a guest".to_owned(), |name| format!("did you mean {name:?}?"));
+            let remedy = suggestion(&tenant, members.keys(), "name the tenant of a guest");
             return Err(Refused::Conflict("stage.tenant", format!("is {tenant:?}, and there is no such tenant: {remedy}")));
         }
         let own = of_tenants.entry(tenant).or_default();

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use super::http::{Host, HttpRoute, segments};
+use bellwether::config::HttpRoute;
 
-/// A value for each route. This is public for the command line only.
+/// A value for each route.
 #[derive(Debug)]
-pub struct RouteTable<T> {
+pub(super) struct RouteTable<T> {
     values: Vec<T>,
     /// The segments of all paths, as trees.
     nodes: Vec<Node>,
@@ -31,19 +31,19 @@ impl<T> Default for RouteTable<T> {
 
 impl<T> RouteTable<T> {
     /// Adds a route. If another one has the same host and path, that one stays, and this returns its value.
-    pub fn insert(&mut self, route: &HttpRoute, value: T) -> Option<&T> {
-        let mut at = match &route.host {
-            Host::Any => 0,
-            Host::Exact(name) => *self.exact.entry(name.clone()).or_insert(self.nodes.len()),
-            Host::Below(end) => {
+    pub(super) fn insert(&mut self, route: &HttpRoute, value: T) -> Option<&T> {
+        let mut at = match route.host() {
+            None => 0,
+            Some(host) if let Some(end) = host.strip_prefix('*') => {
                 self.longest = self.longest.max(end.len());
-                *self.below.entry(end.clone()).or_insert(self.nodes.len())
+                *self.below.entry(end.to_owned()).or_insert(self.nodes.len())
             }
+            Some(host) => *self.exact.entry(host.to_owned()).or_insert(self.nodes.len()),
         };
-        for segment in &route.path {
+        for segment in segments(&route.path()) {
             self.add_node(at);
             let next = self.nodes.len();
-            at = *self.nodes[at].children.entry(segment.clone()).or_insert(next);
+            at = *self.nodes[at].children.entry(segment.to_owned()).or_insert(next);
         }
         self.add_node(at);
         if let Some(other) = self.nodes[at].value {
@@ -61,8 +61,7 @@ impl<T> RouteTable<T> {
     }
 
     /// The value for a host, with or without a port, and a path. The most specific host wins, and then the longest path.
-    #[must_use]
-    pub fn find(&self, host: &str, path: &str) -> Option<&T> {
+    pub(super) fn find(&self, host: &str, path: &str) -> Option<&T> {
         if self.exact.is_empty() && self.below.is_empty() {
             return self.find_path(0, path);
         }
@@ -80,15 +79,20 @@ impl<T> RouteTable<T> {
     }
 
     /// The values in the order of their routes.
-    #[must_use]
-    pub fn values(&self) -> &[T] {
+    pub(super) fn values(&self) -> &[T] {
         &self.values
     }
+}
+
+fn segments(path: &str) -> impl Iterator<Item = &str> {
+    path.split('/').filter(|segment| !segment.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use bellwether::config::Config;
 
     use super::*;
 
@@ -101,7 +105,12 @@ mod tests {
     }
 
     fn route(host: &str, path: &str) -> HttpRoute {
-        HttpRoute::new(Some(host).filter(|host| !host.is_empty()), Some(path), format!("{host}{path}"), None).unwrap()
+        let guest = format!("{host}{path}");
+        let host = if host.is_empty() { String::new() } else { format!("host = {host:?}") };
+        let text = format!(
+            "version = 1\n[guests.{guest:?}]\ncomponent = 'a.wasm'\n[[http.route]]\n{host}\npath = {path:?}\nguest = {guest:?}"
+        );
+        Config::parse(&text).unwrap().http().routes[0].clone()
     }
 
     #[test]
