@@ -102,12 +102,11 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, base: &Path) -> Resu
             (None, stage) => runtime = runtime.stage_with(&stage.name, stage.source(), stage.options.clone()),
         }
     }
-    let guests = file.guests.iter().map(|(name, guest)| {
-        let configured = configured_guest(name, guest, &guest_policy, &mut registries, base)
-            .map_err(|why| why.within(format!("guests.{name}")))?;
-        Ok((name.clone(), configured))
-    });
-    let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
+    let mut guests = BTreeMap::new();
+    for (name, guest) in &file.guests {
+        let configured = configured_guest(name, guest, &guest_policy, &mut registries, base);
+        guests.insert(name.clone(), configured.map_err(|why| why.within(format!("guests.{name}")))?);
+    }
     tenants::share_settings(&mut guests, &file.guests)?;
     let http = http_config(file.http, &guests, base)?;
     let admin = admin::admin(file.admin, &file.plans, &guest_policy, base)?;
@@ -265,9 +264,8 @@ fn configured_guest(
     registries: &mut Registries,
     base: &Path,
 ) -> Result<ConfiguredGuest, Refused> {
-    let Some(component) = &guest.component else {
-        return Err(Refused::Field("component", "is missing: name the .wasm file of the guest"));
-    };
+    let component =
+        guest.component.as_ref().ok_or(Refused::Field("component", "is missing: name the .wasm file of the guest"))?;
     guest_of("guests", name, guest, locate(component, registries, base)?, defaults, base)
 }
 

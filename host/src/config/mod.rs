@@ -4,11 +4,12 @@
 //! errors.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::Path;
 
 use self::store::ConfiguredStore;
 use crate::error::{Error, Invalid};
-use crate::files::text::decode;
+use crate::files::{limited_read, text::decode};
 use crate::runtime::{GuestPolicy, RuntimeBuilder};
 use crate::store::StoreBuilder;
 
@@ -71,13 +72,9 @@ impl Config {
     pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {
         let path = path.as_ref();
         let what = path.display().to_string();
-        match crate::files::limited_read::text_file(path)
-            .map_err(|why| why.to_string())
-            .and_then(|file| decode(&file).map_err(|why| why.to_string()))
-        {
-            Ok(text) => read(&text, &what, path.parent().unwrap_or(Path::new(""))),
-            Err(why) => Err(Invalid::Config { what, why: format!("cannot be read: {why}") }.into()),
-        }
+        let unreadable = |why: &dyn Display| Invalid::Config { what: what.clone(), why: format!("cannot be read: {why}") };
+        let file = limited_read::text_file(path).map_err(|why| unreadable(&why))?;
+        read(&decode(&file).map_err(|why| unreadable(&why))?, &what, path.parent().unwrap_or(Path::new("")))
     }
 
     /// Parses a text. Relative paths in it are relative to the working directory.
@@ -152,7 +149,7 @@ impl Config {
     /// Whether it names a store, even `memory:`. Without one, each process has its own entries.
     #[must_use]
     pub fn has_store(&self) -> bool {
-        self.store.is_named()
+        self.store.is_named
     }
 
     /// Whether it names a store for locks alone.

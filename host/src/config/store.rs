@@ -16,7 +16,7 @@ pub(super) struct ConfiguredStore {
     url_env: Option<String>,
     secrets: Secrets,
     /// False for the default store in memory.
-    is_named: bool,
+    pub(super) is_named: bool,
 }
 
 impl ConfiguredStore {
@@ -26,7 +26,10 @@ impl ConfiguredStore {
         if store.url.is_some() && store.url_env.is_some() {
             return Err(Refused::Field("url_env", "excludes `url`: keep one of them"));
         }
-        let builder = StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(store));
+        let mut options = StoreOptions::default();
+        set_time(&mut options.connect_timeout, store.connect_timeout);
+        set_time(&mut options.response_timeout, store.response_timeout);
+        let builder = StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(options);
         let builder = store.lazy.into_iter().fold(builder, StoreBuilder::lazy);
         let builder = store.allow_lock_eviction.into_iter().fold(builder, StoreBuilder::allow_lock_eviction);
         Ok(Self { builder, url_env: store.url_env.clone(), secrets, is_named })
@@ -59,10 +62,6 @@ impl ConfiguredStore {
     /// Drops the secrets that belong to the configured address.
     pub(super) fn without_own_login(self) -> Self {
         Self { secrets: if self.secrets.of_named_store { Secrets::default() } else { self.secrets }, ..self }
-    }
-
-    pub(super) fn is_named(&self) -> bool {
-        self.is_named
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {
@@ -117,11 +116,4 @@ fn secrets(store: &file::Store, names_store: bool, base: &Path) -> Result<Secret
             &store.sentinel_password_command,
         )?,
     })
-}
-
-fn store_options(store: &file::Store) -> StoreOptions {
-    let mut options = StoreOptions::default();
-    set_time(&mut options.connect_timeout, store.connect_timeout);
-    set_time(&mut options.response_timeout, store.response_timeout);
-    options
 }

@@ -152,13 +152,8 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for OrNone<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Given<T>(PhantomData<T>);
 
-        impl<T> Given<T> {
-            fn read<'de, D: Deserializer<'de>>(from: D) -> Result<OrNone<T>, D::Error>
-            where
-                T: Deserialize<'de>,
-            {
-                T::deserialize(from).map(|given| OrNone(Some(given)))
-            }
+        fn read<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<OrNone<T>, D::Error> {
+            T::deserialize(from).map(|given| OrNone(Some(given)))
         }
 
         // Everything but `"none"` is passed on, so that errors are those of the setting itself.
@@ -170,23 +165,23 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for OrNone<T> {
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<OrNone<T>, E> {
-                if text == "none" { Ok(OrNone(None)) } else { Self::read(text.into_deserializer()) }
+                if text == "none" { Ok(OrNone(None)) } else { read(text.into_deserializer()) }
             }
 
             fn visit_bool<E: de::Error>(self, given: bool) -> Result<OrNone<T>, E> {
-                Self::read(given.into_deserializer())
+                read(given.into_deserializer())
             }
 
             fn visit_i64<E: de::Error>(self, given: i64) -> Result<OrNone<T>, E> {
-                Self::read(given.into_deserializer())
+                read(given.into_deserializer())
             }
 
             fn visit_f64<E: de::Error>(self, given: f64) -> Result<OrNone<T>, E> {
-                Self::read(given.into_deserializer())
+                read(given.into_deserializer())
             }
 
             fn visit_map<A: MapAccess<'de>>(self, given: A) -> Result<OrNone<T>, A::Error> {
-                Self::read(MapAccessDeserializer::new(given))
+                read(MapAccessDeserializer::new(given))
             }
         }
         deserializer.deserialize_any(Given(PhantomData))
