@@ -22,52 +22,16 @@ use thiserror::Error as ThisError;
 
 /// Why a text is not a time or a size.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
-#[non_exhaustive]
 pub enum UnitFault {
-    /// The text is empty.
-    #[error("the value is empty: write {forms}")]
-    Empty {
-        /// The accepted forms.
-        forms: &'static str,
-    },
-    /// The time or size is negative.
-    #[error("{text:?} is negative: write {forms}")]
-    Negative {
-        /// The text.
-        text: String,
-        /// The accepted forms.
-        forms: &'static str,
-    },
     /// A time without a unit, which could be in seconds or in milliseconds.
     #[error("{number} has no unit: write {number}s for seconds, or {number}ms for milliseconds")]
     Bare {
         /// The number.
         number: String,
     },
-    /// A unit that other programs use with another meaning.
-    #[error("{text:?} is ambiguous: {remedy}")]
-    Ambiguous {
-        /// The text.
-        text: String,
-        /// The remedy.
-        remedy: String,
-    },
-    /// Any other text that is not a time or a size.
-    #[error("{text:?} is not a {what}: write {forms}")]
-    Unknown {
-        /// The text.
-        text: String,
-        /// `time` or `size`.
-        what: &'static str,
-        /// The accepted forms.
-        forms: &'static str,
-    },
-    /// The number does not fit into 64 bits.
-    #[error("{text:?} is too large")]
-    TooLarge {
-        /// The text.
-        text: String,
-    },
+    /// Any other problem, with its remedy.
+    #[error("{0}")]
+    Other(String),
 }
 
 /// The units of times: the one that is displayed, its other names, and its milliseconds. The largest comes first.
@@ -151,10 +115,7 @@ fn ambiguous_size(text: &str, unit: &str) -> Option<UnitFault> {
         return None;
     }
     let number = text.trim().trim_end_matches(unit).trim_end();
-    Some(UnitFault::Ambiguous {
-        text: text.to_owned(),
-        remedy: format!("write {number}{letter}iB, which counts in steps of 1,024, or the number of bytes"),
-    })
+    Some(ambiguous(text, &format!("write {number}{letter}iB, which counts in steps of 1,024, or the number of bytes")))
 }
 
 fn read_time(text: &str, bare: Option<u64>) -> Result<Duration, UnitFault> {
@@ -170,10 +131,7 @@ fn read_time(text: &str, bare: Option<u64>) -> Result<Duration, UnitFault> {
         let millis = match (unit, bare) {
             ("", Some(bare)) if alone => bare,
             ("", None) if alone => return Err(UnitFault::Bare { number: begun.to_owned() }),
-            ("M", _) => {
-                let remedy = "write m for minutes, or a month as 30d".to_owned();
-                return Err(UnitFault::Ambiguous { text: text.to_owned(), remedy });
-            }
+            ("M", _) => return Err(ambiguous(text, "write m for minutes, or a month as 30d")),
             _ => TIMES.iter().find(named).ok_or_else(|| TIME.unknown(text))?.2,
         };
         total = number.times(millis).and_then(|part| total.checked_add(part)).ok_or_else(|| too_large(text))?;
@@ -191,9 +149,10 @@ struct Kind {
 impl Kind {
     /// The text without surrounding spaces, unless it is empty or negative.
     fn begin<'a>(&self, text: &'a str) -> Result<&'a str, UnitFault> {
+        let forms = self.forms;
         match text.trim() {
-            "" => Err(UnitFault::Empty { forms: self.forms }),
-            less if less.starts_with(['-', '\u{2212}']) => Err(UnitFault::Negative { text: text.to_owned(), forms: self.forms }),
+            "" => Err(UnitFault::Other(format!("the value is empty: write {forms}"))),
+            less if less.starts_with(['-', '\u{2212}']) => Err(UnitFault::Other(format!("{text:?} is negative: write {forms}"))),
             begun => Ok(begun),
         }
     }
@@ -202,11 +161,8 @@ impl Kind {
     fn part<'a>(&self, text: &str, rest: &'a str) -> Result<(Number, &'a str, &'a str), UnitFault> {
         let (number, after) = split(rest, |c| c.is_ascii_digit() || c == '.');
         let (unit, after) = split(after.trim_start(), char::is_alphabetic);
-        if !number.contains(|c: char| c.is_ascii_digit()) {
-            return Err(self.unknown(text));
-        }
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if fraction.contains('.') {
+        if !number.contains(|c: char| c.is_ascii_digit()) || fraction.contains('.') {
             return Err(self.unknown(text));
         }
         let whole = if whole.is_empty() { Ok(0) } else { whole.parse() };
@@ -219,12 +175,17 @@ impl Kind {
     }
 
     fn unknown(&self, text: &str) -> UnitFault {
-        UnitFault::Unknown { text: text.to_owned(), what: self.what, forms: self.forms }
+        UnitFault::Other(format!("{text:?} is not a {}: write {}", self.what, self.forms))
     }
 }
 
 fn too_large(text: &str) -> UnitFault {
-    UnitFault::TooLarge { text: text.to_owned() }
+    UnitFault::Other(format!("{text:?} is too large"))
+}
+
+/// The error for a unit that other programs use with another meaning.
+fn ambiguous(text: &str, remedy: &str) -> UnitFault {
+    UnitFault::Other(format!("{text:?} is ambiguous: {remedy}"))
 }
 
 /// A parsed number.
