@@ -277,6 +277,27 @@ fn json_refuses_items_without_an_equivalent() {
     assert_eq!(to_json(&from_json(deepest.as_bytes()).unwrap()).unwrap(), deepest.as_bytes());
 }
 
+/// Keys are made of these bytes, so no release of ciborium may change them.
+#[test]
+fn floats_have_their_shortest_form() {
+    let written = |value: f64| {
+        let mut bytes = Vec::new();
+        super::write::put_float(&mut bytes, value);
+        bytes
+    };
+    for half in 0..=u16::MAX {
+        let value = Float::Half(half).value();
+        let [high, low] = if value.is_nan() { 0x7e00 } else { half }.to_be_bytes();
+        assert_eq!(written(value), [0xf9, high, low]);
+        if value.is_finite() {
+            #[allow(clippy::cast_possible_truncation, reason = "every half is a single")]
+            let (single, double) = ((value as f32).next_up(), value.next_up());
+            assert_eq!(written(single.into()), [&[0xfa][..], &single.to_be_bytes()].concat());
+            assert_eq!(written(double), [&[0xfb][..], &double.to_be_bytes()].concat());
+        }
+    }
+}
+
 proptest! {
     #[test]
     fn encoded_values_are_well_formed(item in item(), style in any::<Vec<u8>>()) {

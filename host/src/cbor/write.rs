@@ -52,19 +52,11 @@ pub(crate) fn put_simple(out: &mut Vec<u8>, value: u8) {
 
 /// Writes a floating-point number in the shortest form that keeps its value. All NaNs have the same form.
 pub(crate) fn put_float(out: &mut Vec<u8>, value: f64) {
-    #[allow(clippy::cast_possible_truncation, reason = "the result is kept only if nothing was lost")]
-    let single = value as f32;
     if value.is_nan() {
         out.extend_from_slice(&[0xf9, 0x7e, 0x00]);
-    } else if f64::from(single).to_bits() != value.to_bits() {
-        out.push(0xfb);
-        out.extend_from_slice(&value.to_be_bytes());
-    } else if let Some(half) = half(single) {
-        out.push(0xf9);
-        out.extend_from_slice(&half.to_be_bytes());
     } else {
-        out.push(0xfa);
-        out.extend_from_slice(&single.to_be_bytes());
+        // Writing a number to a vector cannot fail.
+        let _ = ciborium::into_writer(&value, out);
     }
 }
 
@@ -82,28 +74,4 @@ fn head(major: u8, argument: u64) -> ([u8; 9], usize) {
     head[0] = major << 5 | info;
     head[1..].copy_from_slice(&argument.checked_shl(64 - 8 * size).unwrap_or(0).to_be_bytes());
     (head, 1 + size as usize)
-}
-
-/// The same number in half precision, if that can represent it exactly.
-fn half(value: f32) -> Option<u16> {
-    let bits = value.to_bits();
-    let sign = (bits >> 16) & 0x8000;
-    let mantissa = bits & 0x007f_ffff;
-    let short = match (bits >> 23) & 0xff {
-        0 if mantissa == 0 => 0,
-        0xff if mantissa == 0 => 0x7c00,
-        // 2^-14 to 2^15: a normal number with 10 bits after the point.
-        biased @ 113..=142 if mantissa.trailing_zeros() >= 13 => ((biased - 112) << 10) | (mantissa >> 13),
-        // 2^-24 to 2^-15: a subnormal number.
-        biased @ 103..=112 => {
-            let whole = mantissa | 0x0080_0000;
-            let shift = 126 - biased;
-            if whole.trailing_zeros() < shift {
-                return None;
-            }
-            whole >> shift
-        }
-        _ => return None,
-    };
-    u16::try_from(sign | short).ok()
 }

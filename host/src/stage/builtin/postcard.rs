@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer as SerdeSerializer};
 
 use super::work;
-use crate::cbor::{Float, Head, Reader, check_and_count, major, put_head, put_simple};
+use crate::cbor::{Float, Head, Reader, check_and_count, major, put_head, put_simple, put_string};
 use crate::error::StageFault;
 use crate::stage::{MaybeReady, Serializer};
 
@@ -89,15 +89,11 @@ fn to_cbor(mut stored: &[u8]) -> Result<Vec<u8>, StageFault> {
         let (part, rest) = postcard::take_from_bytes(stored)
             .map_err(|why| StageFault::Refused(format!("the stored bytes are not postcard: {why}")))?;
         stored = rest;
-        let mut string = |major, bytes: &[u8]| {
-            put_head(&mut out, major, bytes.len() as u64);
-            out.extend_from_slice(bytes);
-        };
         match part {
             Part::Unsigned(n) => put_head(&mut out, major::UNSIGNED, n),
             Part::Negative(n) => put_head(&mut out, major::NEGATIVE, n),
-            Part::Bytes(bytes) => string(major::BYTES, bytes),
-            Part::Text(text) => string(major::TEXT, text.as_bytes()),
+            Part::Bytes(bytes) => put_string(&mut out, major::BYTES, bytes),
+            Part::Text(text) => put_string(&mut out, major::TEXT, text.as_bytes()),
             Part::Array(length) => put_head(&mut out, major::ARRAY, length),
             Part::Map(length) => put_head(&mut out, major::MAP, length),
             Part::Tag(tag) => put_head(&mut out, major::TAG, tag),
