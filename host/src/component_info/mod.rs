@@ -105,7 +105,7 @@ pub(crate) struct ImportContent {
 pub(crate) const NAMESPACE: &str = "bellwether:";
 
 /// The interfaces that the stages export, without their versions.
-const STAGES: [(&str, StageKind); 3] = [
+pub(crate) const STAGES: [(&str, StageKind); 3] = [
     ("bellwether:core/identity", StageKind::Identity),
     ("bellwether:core/serializer", StageKind::Serializer),
     ("bellwether:core/compressor", StageKind::Compressor),

@@ -5,23 +5,22 @@
 
 use bytes::Bytes;
 use wasmtime::Store;
-use wasmtime::component::{Component, ComponentExportIndex, Instance, TypedFunc};
+use wasmtime::component::{Component, ComponentExportIndex, ComponentNamedList, Instance, Lift, Lower, TypedFunc};
 
 use super::settings::LoadedSettings;
 use super::state::InstanceState;
-use crate::component_info::{CONTRACT_VERSION, version_numbers, without_version};
-
-/// The interfaces of stages.
-const STAGES: [&str; 3] = ["identity", "serializer", "compressor"];
+use crate::component_info::{CONTRACT_VERSION, STAGES, version_numbers, without_version};
 
 /// The answer of a stage: the result, or the stage's own error text.
 pub(super) type Answer<T> = Result<T, String>;
 
-/// The stages of a component, as indices of its exports.
+/// The functions of a component, as indices of its exports. It has all functions of a stage, or none.
 pub(super) struct Exports {
-    pub(super) identity: Option<[ComponentExportIndex; 1]>,
-    pub(super) serializer: Option<[ComponentExportIndex; 2]>,
-    pub(super) compressor: Option<[ComponentExportIndex; 2]>,
+    pub(super) generate: Option<ComponentExportIndex>,
+    pub(super) serialize: Option<ComponentExportIndex>,
+    deserialize: Option<ComponentExportIndex>,
+    pub(super) compress: Option<ComponentExportIndex>,
+    decompress: Option<ComponentExportIndex>,
     /// The function that takes the settings.
     pub(super) configure: Option<ComponentExportIndex>,
     /// The function after which the values of the serializer can be JSON.
@@ -30,41 +29,45 @@ pub(super) struct Exports {
 
 /// The stages of an instance, as functions that can be called.
 pub(super) struct Functions {
-    pub(super) identity: Option<Identity>,
-    pub(super) serializer: Option<Serializer>,
-    pub(super) compressor: Option<Compressor>,
-}
-
-type Function<P, R> = TypedFunc<P, (Answer<R>,)>;
-
-pub(super) struct Identity {
     pub(super) generate: Function<(String, String, Option<Bytes>), String>,
-}
-
-pub(super) struct Serializer {
     pub(super) serialize: Function<(Bytes,), Bytes>,
     pub(super) deserialize: Function<(Bytes,), Bytes>,
-}
-
-pub(super) struct Compressor {
     pub(super) compress: Function<(Bytes,), Option<Bytes>>,
     pub(super) decompress: Function<(Bytes, u64), Bytes>,
+}
+
+/// `None` if the component does not export its stage.
+pub(super) struct Function<P, R>(Option<TypedFunc<P, (Answer<R>,)>>);
+
+impl<P: ComponentNamedList + Lower, R: Lift> Function<P, R> {
+    fn load(
+        store: &mut Store<InstanceState>,
+        instance: &Instance,
+        index: Option<ComponentExportIndex>,
+    ) -> wasmtime::Result<Self> {
+        index.map(|index| instance.get_typed_func(store, index)).transpose().map(Self)
+    }
+
+    #[inline]
+    pub(super) fn call(&self, store: &mut Store<InstanceState>, arguments: P) -> wasmtime::Result<Answer<R>> {
+        // This never occurs, because only the stages that a component exports can be taken from it.
+        let Some(function) = &self.0 else { wasmtime::bail!("the component does not export this stage") };
+        Ok(function.call(store, arguments)?.0)
+    }
 }
 
 impl Exports {
     /// Finds the stages of a component. An error says what is wrong with it.
     pub(super) fn of(component: &Component) -> Result<Self, String> {
-        let find = |stage| Exported::find(component, stage);
-        let identity = find("identity").map(|it| Ok::<_, String>([it.function("generate")?])).transpose()?;
-        let serializer = find("serializer").map(|it| Ok::<_, String>([it.function("serialize")?, it.function("deserialize")?]));
-        let compressor = find("compressor").map(|it| Ok::<_, String>([it.function("compress")?, it.function("decompress")?]));
-        let (serializer, compressor) = (serializer.transpose()?, compressor.transpose()?);
-        if identity.is_none() && serializer.is_none() && compressor.is_none() {
+        let find = |interface, function| find_function(component, interface, function);
+        let generate = find("identity", "generate")?;
+        let (serialize, deserialize) = (find("serializer", "serialize")?, find("serializer", "deserialize")?);
+        let (compress, decompress) = (find("compressor", "compress")?, find("compressor", "decompress")?);
+        if generate.is_none() && serialize.is_none() && compress.is_none() {
             return Err(no_stage());
         }
-        let configure = find("settings").map(|it| it.function("configure")).transpose()?;
-        let use_json = find("json-values").map(|it| it.function("use-json")).transpose()?;
-        Ok(Self { identity, serializer, compressor, configure, use_json })
+        let (configure, use_json) = (find("settings", "configure")?, find("json-values", "use-json")?);
+        Ok(Self { generate, serialize, deserialize, compress, decompress, configure, use_json })
     }
 
     /// Gives an instance its settings, if it takes any.
@@ -74,66 +77,37 @@ impl Exports {
         instance: &Instance,
         settings: &LoadedSettings,
     ) -> wasmtime::Result<Answer<()>> {
-        let Some(configure) = &self.configure else { return Ok(Ok(())) };
-        let configure: Function<(&[(String, Bytes)],), ()> = instance.get_typed_func(&mut *store, configure)?;
-        Ok(configure.call(store, (&settings.0,))?.0)
+        let Some(configure) = self.configure else { return Ok(Ok(())) };
+        Function::load(store, instance, Some(configure))?.call(store, (settings.0.as_slice(),))
     }
 
     /// Loads the functions of an instance, and checks their types.
     pub(super) fn load(&self, store: &mut Store<InstanceState>, instance: &Instance) -> wasmtime::Result<Functions> {
-        let mut functions = Functions { identity: None, serializer: None, compressor: None };
         if let Some(use_json) = &self.use_json {
             instance.get_typed_func::<(), ()>(&mut *store, use_json)?.call(&mut *store, ())?;
         }
-        if let Some([generate]) = &self.identity {
-            functions.identity = Some(Identity { generate: instance.get_typed_func(&mut *store, generate)? });
-        }
-        if let Some([serialize, deserialize]) = &self.serializer {
-            functions.serializer = Some(Serializer {
-                serialize: instance.get_typed_func(&mut *store, serialize)?,
-                deserialize: instance.get_typed_func(&mut *store, deserialize)?,
-            });
-        }
-        if let Some([compress, decompress]) = &self.compressor {
-            functions.compressor = Some(Compressor {
-                compress: instance.get_typed_func(&mut *store, compress)?,
-                decompress: instance.get_typed_func(&mut *store, decompress)?,
-            });
-        }
-        Ok(functions)
+        Ok(Functions {
+            generate: Function::load(store, instance, self.generate)?,
+            serialize: Function::load(store, instance, self.serialize)?,
+            deserialize: Function::load(store, instance, self.deserialize)?,
+            compress: Function::load(store, instance, self.compress)?,
+            decompress: Function::load(store, instance, self.decompress)?,
+        })
     }
 }
 
 /// The text for a component that exports no stage.
 pub(super) fn no_stage() -> String {
-    let [identity, serializer, compressor] = STAGES.map(|stage| format!("{}@{CONTRACT_VERSION}", interface(stage)));
+    let [identity, serializer, compressor] = STAGES.map(|(interface, _)| format!("{interface}@{CONTRACT_VERSION}"));
     format!("exports no stage: export {identity}, {serializer} or {compressor}")
 }
 
-/// One stage that a component exports.
-struct Exported<'a> {
-    component: &'a Component,
-    name: String,
-    index: ComponentExportIndex,
-}
-
-impl<'a> Exported<'a> {
-    /// Finds a stage in the newest version that the component exports.
-    fn find(component: &'a Component, stage: &str) -> Option<Self> {
-        let (ty, wanted) = (component.component_type(), interface(stage));
-        let names = ty.exports(component.engine()).map(|(name, _)| name).filter(|name| without_version(name) == wanted);
-        let name = names.max_by_key(|name| version_numbers(name.split_once('@')?.1))?;
-        Some(Self { component, name: name.to_owned(), index: component.get_export_index(None, name)? })
-    }
-
-    fn function(&self, function: &str) -> Result<ComponentExportIndex, String> {
-        self.component
-            .get_export_index(Some(&self.index), function)
-            .ok_or_else(|| format!("exports a stage that differs from the WIT: {} lacks the function {function}", self.name))
-    }
-}
-
-/// The name under which a stage is exported, without its version.
-fn interface(stage: &str) -> String {
-    format!("bellwether:core/{stage}")
+/// Finds a function in the newest version of an interface that the component exports. `None` if it exports none.
+fn find_function(component: &Component, interface: &str, function: &str) -> Result<Option<ComponentExportIndex>, String> {
+    let (ty, wanted) = (component.component_type(), format!("bellwether:core/{interface}"));
+    let names = ty.exports(component.engine()).map(|(name, _)| name).filter(|name| without_version(name) == wanted);
+    let Some(name) = names.max_by_key(|name| version_numbers(name.split_once('@')?.1)) else { return Ok(None) };
+    let lacks = || format!("exports a stage that differs from the WIT: {name} lacks the function {function}");
+    let interface = component.get_export_index(None, name);
+    interface.map(|interface| component.get_export_index(Some(&interface), function).ok_or_else(lacks)).transpose()
 }

@@ -181,9 +181,9 @@ impl StageComponent {
 
     fn has(&self, kind: StageKind) -> bool {
         self.builds.present().is_some_and(|build| match kind {
-            StageKind::Identity => build.stage.code.exports.identity.is_some(),
-            StageKind::Serializer => build.stage.code.exports.serializer.is_some(),
-            StageKind::Compressor => build.stage.code.exports.compressor.is_some(),
+            StageKind::Identity => build.stage.code.exports.generate.is_some(),
+            StageKind::Serializer => build.stage.code.exports.serialize.is_some(),
+            StageKind::Compressor => build.stage.code.exports.compress.is_some(),
         })
     }
 }
@@ -344,11 +344,6 @@ fn largest_expansion(compressed: &[u8]) -> u64 {
     (compressed.len() as u64).saturating_mul(MAX_EXPANSION)
 }
 
-/// The error for a stage that the component does not export. It never occurs: see [`Component`].
-fn absent() -> wasmtime::Error {
-    wasmtime::Error::msg("the component does not export this stage")
-}
-
 impl<S: AsRef<str>> Call for Generate<S> {
     type Output = String;
 
@@ -362,9 +357,8 @@ impl<S: AsRef<str>> Call for Generate<S> {
 
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<String, StageFault>, bool) {
         blueprint.call(instance, blueprint.limits.output.min(MAX_IDENTITY), String::len, |functions, store| {
-            let identity = functions.identity.as_ref().ok_or_else(absent)?;
             let (cache, key) = (self.cache.as_ref().to_owned(), self.key.as_ref().to_owned());
-            Ok(identity.generate.call(store, (cache, key, self.content.clone()))?.0)
+            functions.generate.call(store, (cache, key, self.content.clone()))
         })
     }
 }
@@ -384,8 +378,7 @@ impl Call for Serialize {
         let takes_json = blueprint.code.exports.use_json.is_some() && self.0.len() <= MAX_FOR_JSON;
         let json = takes_json.then(|| to_marked_json(&self.0, Fidelity::Bytes)).flatten();
         let written = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
-            let serializer = functions.serializer.as_ref().ok_or_else(absent)?;
-            Ok(serializer.serialize.call(store, (json.map_or_else(|| self.0.clone(), Bytes::from),))?.0)
+            functions.serialize.call(store, (json.map_or_else(|| self.0.clone(), Bytes::from),))
         });
         blueprint.check_random(instance);
         written
@@ -405,8 +398,7 @@ impl Call for Deserialize {
 
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
         let (value, is_usable) = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
-            let serializer = functions.serializer.as_ref().ok_or_else(absent)?;
-            Ok(serializer.deserialize.call(store, (self.0.clone(),))?.0)
+            functions.deserialize.call(store, (self.0.clone(),))
         });
         let is_json = |value: &Bytes| blueprint.code.exports.use_json.is_some() && is_marked_json(value);
         // Malformed JSON stays as it is, and is refused like any other bytes that are no CBOR.
@@ -429,8 +421,7 @@ impl Call for Compress {
         // The input is the output of a later call, which decompresses it.
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len().max(self.0.len()));
         let written = blueprint.call(instance, blueprint.limits.output, size, |functions, store| {
-            let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
-            match (compressor.compress.call(&mut *store, (self.0.clone(),))?.0, store.data().denied()) {
+            match (functions.compress.call(store, (self.0.clone(),))?, store.data().denied()) {
                 // The stage has given up for lack of memory, which is no decision to store the value as it is.
                 (Ok(None), Some(denial)) => Err(denial.into()),
                 (answer, _) => Ok(answer),
@@ -455,9 +446,7 @@ impl Call for Decompress {
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
         let max = blueprint.limits.output.min(self.max_size);
         let stated = if self.lifts_limit { largest_expansion(&self.bytes) } else { max };
-        blueprint.call(instance, max, Bytes::len, |functions, store| {
-            let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
-            Ok(compressor.decompress.call(store, (self.bytes.clone(), stated))?.0)
-        })
+        blueprint
+            .call(instance, max, Bytes::len, |functions, store| functions.decompress.call(store, (self.bytes.clone(), stated)))
     }
 }

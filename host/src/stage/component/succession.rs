@@ -106,7 +106,7 @@ impl<'a> Trial<'a> {
     }
 
     fn names(&mut self) -> Result<Vec<Option<String>>, Error> {
-        let keys = KEYS.into_iter().filter(|_| self.stage.code.exports.identity.is_some());
+        let keys = KEYS.into_iter().filter(|_| self.stage.code.exports.generate.is_some());
         keys.map(|(key, content)| self.call(&Generate { cache: "cache", key, content: content.map(Bytes::from_static) }))
             .collect()
     }
@@ -126,10 +126,10 @@ impl<'a> Trial<'a> {
 
     /// Passes an input through all stages of the component, as a cache does.
     fn store(&mut self, input: Bytes) -> Result<Option<Stored>, Error> {
-        let is_serialized = self.stage.code.exports.serializer.is_some();
+        let is_serialized = self.stage.code.exports.serialize.is_some();
         let serialized = if is_serialized { self.call(&Serialize(input))? } else { Some(input) };
         let Some(bytes) = serialized else { return Ok(None) };
-        if self.stage.code.exports.compressor.is_some()
+        if self.stage.code.exports.compress.is_some()
             && let Some(Some(bytes)) = self.call(&Compress(bytes.clone()))?
         {
             return Ok(Some(Stored { bytes, is_serialized, is_compressed: true }));
