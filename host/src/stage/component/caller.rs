@@ -26,8 +26,8 @@ pub(super) trait Call {
     /// The size of its input, in bytes.
     fn input_size(&self) -> usize;
 
-    /// Makes the call. The second part of the result says whether the instance can be called again.
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Self::Output, StageFault>, bool);
+    /// Makes the call.
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Self::Output, StageFault>;
 
     /// The value, or the uncompressed bytes, of an entry that this call has written or read.
     fn sample<'a>(&'a self, output: &'a Self::Output) -> Option<&'a [u8]>;
@@ -148,7 +148,7 @@ impl Caller {
         let _measured = self.account.as_deref().and_then(Account::measure);
         let answer = lease.run(stage, may_move, |instance| {
             let called = call.run(stage, instance);
-            if let Some(printed) = instance.printed() {
+            if let Some(printed) = instance.state().take_printed() {
                 tracing::info!(stage = stage.name, tenant = self.label(), "a stage printed: {printed}");
             }
             called

@@ -70,6 +70,8 @@ pub(super) struct Instance {
     functions: Functions,
     /// The size of its memory above which it is replaced.
     replace_at: usize,
+    /// Whether it can be called again after its last call.
+    pub(super) is_usable: bool,
     /// `None` until it is kept for another call.
     pub(super) ticket: Option<Ticket>,
     /// One of the two, which is dropped after the store.
@@ -83,7 +85,8 @@ pub(super) struct Watch {
     ends: u64,
     /// In how many epochs it has computed. A wait for a processor counts as one, however long it is.
     epochs: u64,
-    may_move: bool,
+    /// Whether a long call ends with [`MOVED`].
+    pub(super) may_move: bool,
     /// Without this, the ticker could fall asleep while the thread is suspended just before it sets its next epoch.
     ticking: Option<KeepTicking>,
 }
@@ -139,7 +142,21 @@ impl Blueprint {
             let share = BUDGET.draw(Purpose::Stage, self.code.component.instance_need()).map_err(StageFault::NoRoom)?;
             (&self.code, (None, Some(share)))
         };
-        let (mut store, started) = self.instantiate(code, owner, may_move);
+        let memory_share = owner.filter(|owner| owner.is_metered()).map(Account::memory_share);
+        let mut store = Store::new(code.pre.engine(), InstanceState::new(self.limits.memory, self.limits.table, memory_share));
+        store.limiter(|state| state);
+        store.set_max_component_handles(MAX_HANDLES);
+        let (shared, owner) = (Arc::clone(&self.shared), owner.cloned());
+        store.epoch_deadline_callback(move |mut store| Ok(store.data_mut().watch.at_epoch(&shared.ticker, owner.as_deref())?));
+        store.data_mut().watch.may_move = may_move;
+        self.arm(&mut store, self.limits.output);
+        let started = code.pre.instantiate(&mut store).and_then(|instance| {
+            if let Some(settings) = &self.settings {
+                let refused = |why| StageFault::Start(format!("it refuses its settings: {}", bounded(why, MAX_ERROR_TEXT)));
+                code.exports.configure(&mut store, &instance, settings)?.map_err(refused)?;
+            }
+            code.exports.load(&mut store, &instance)
+        });
         let functions = started.map_err(|error| match self.fault(&error, &mut store, self.limits.output) {
             StageFault::Trapped(text) => StageFault::Start(text),
             fault => fault,
@@ -148,31 +165,15 @@ impl Blueprint {
         // An instance with a low memory limit is replaced before it reaches the limit.
         let room = usize::try_from(self.limits.memory).unwrap_or(usize::MAX).saturating_sub(start);
         let replace_at = start.saturating_add(MAX_GROWTH.min(room / 2));
-        Ok(Box::new(Instance { revision: self.revision, store, functions, replace_at, ticket: None, _admission: admission }))
-    }
-
-    fn instantiate(
-        &self,
-        code: &Code,
-        owner: Option<&Arc<Account>>,
-        may_move: bool,
-    ) -> (Store<InstanceState>, wasmtime::Result<Functions>) {
-        let share = owner.filter(|owner| owner.is_metered()).map(Account::memory_share);
-        let mut store = Store::new(code.pre.engine(), InstanceState::new(self.limits.memory, self.limits.table, share));
-        store.limiter(|state| state);
-        store.set_max_component_handles(MAX_HANDLES);
-        let (shared, owner) = (Arc::clone(&self.shared), owner.cloned());
-        store.epoch_deadline_callback(move |mut store| Ok(store.data_mut().watch.at_epoch(&shared.ticker, owner.as_deref())?));
-        store.data_mut().watch.may_move = may_move;
-        self.arm(&mut store, self.limits.output);
-        let functions = code.pre.instantiate(&mut store).and_then(|instance| {
-            if let Some(settings) = &self.settings {
-                let refused = |why| StageFault::Start(format!("it refuses its settings: {}", bounded(why, MAX_ERROR_TEXT)));
-                code.exports.configure(&mut store, &instance, settings)?.map_err(refused)?;
-            }
-            code.exports.load(&mut store, &instance)
-        });
-        (store, functions)
+        Ok(Box::new(Instance {
+            revision: self.revision,
+            store,
+            functions,
+            replace_at,
+            is_usable: true,
+            ticket: None,
+            _admission: admission,
+        }))
     }
 
     /// Sets the deadline and the output limit of the next call. The deadline first: see [`EpochTicker::begin`].
@@ -184,37 +185,30 @@ impl Blueprint {
         self.shared.ticker.begin();
     }
 
-    /// Calls an instance. `output` is the largest output in bytes, and `size` measures the actual one. The second part of the result says
-    /// whether the instance can be called again.
+    /// Calls an instance. `output` is the largest output in bytes, and `size` measures the actual one.
     pub(super) fn call<T>(
         &self,
         instance: &mut Instance,
         output: u64,
         size: impl FnOnce(&T) -> usize,
         call: impl FnOnce(&Functions, &mut Store<InstanceState>) -> wasmtime::Result<Answer<T>>,
-    ) -> (Result<T, StageFault>, bool) {
-        instance.store.data_mut().begin();
+    ) -> Result<T, StageFault> {
+        instance.state().begin();
         self.arm(&mut instance.store, output);
         let called = call(&instance.functions, &mut instance.store);
-        instance.store.data_mut().watch.ticking = None;
+        instance.state().watch.ticking = None;
         let memory = instance.store.data().memory();
         // Reading is cheaper, and the peak seldom changes.
         if memory > self.peak.load(Relaxed) {
             self.peak.fetch_max(memory, Relaxed);
         }
-        match called {
-            Ok(answer) => {
-                let answer = match answer {
-                    Ok(value) => within(output, size(&value) as u64).map(|()| value),
-                    // A refusal says that the input is wrong. After a denial of memory, nobody knows that.
-                    Err(why) => {
-                        Err(instance.store.data().denied().unwrap_or_else(|| StageFault::Refused(bounded(why, MAX_ERROR_TEXT))))
-                    }
-                };
-                (answer, memory <= instance.replace_at)
-            }
-            Err(error) => (Err(self.fault(&error, &mut instance.store, output)), false),
-        }
+        instance.is_usable = called.is_ok() && memory <= instance.replace_at;
+        let answer = called.map_err(|error| self.fault(&error, &mut instance.store, output))?;
+        // A refusal says that the input is wrong. After a denial of memory, nobody knows that.
+        let refused = |why| instance.store.data().denied().unwrap_or_else(|| StageFault::Refused(bounded(why, MAX_ERROR_TEXT)));
+        let value = answer.map_err(refused)?;
+        let size = size(&value) as u64;
+        if size > output { Err(StageFault::Output { size, max: output }) } else { Ok(value) }
     }
 
     /// Follows a call that has written a value. It warns once for each build.
@@ -272,26 +266,10 @@ impl Reusable for Instance {
 }
 
 impl Instance {
-    /// Sets whether a long call ends with [`MOVED`].
     #[inline]
-    pub(super) fn allow_move(&mut self, may_move: bool) {
-        self.store.data_mut().watch.may_move = may_move;
+    pub(super) fn state(&mut self) -> &mut InstanceState {
+        self.store.data_mut()
     }
-
-    /// What it printed during a call that returned.
-    #[inline]
-    pub(super) fn printed(&mut self) -> Option<String> {
-        self.store.data_mut().take_printed()
-    }
-
-    #[inline]
-    pub(super) fn bytes(&self) -> u64 {
-        self.store.data().bytes()
-    }
-}
-
-fn within(max: u64, size: u64) -> Result<(), StageFault> {
-    if size > max { Err(StageFault::Output { size, max }) } else { Ok(()) }
 }
 
 /// Shortens a text to `max` bytes.

@@ -161,23 +161,22 @@ impl Slots {
 }
 
 impl<P: Deref<Target = Pool>> Lease<P> {
-    /// Runs a call in the slot's instance. If there is none, or one of another build, a new one is started. The second part of the
-    /// result of `call` says whether the instance can be called again.
+    /// Runs a call in the slot's instance. If there is none, or one of another build, a new one is started.
     #[inline]
     pub(super) fn run<T>(
         mut self,
         blueprint: &Blueprint,
         may_move: bool,
-        call: impl FnOnce(&mut Instance) -> (Result<T, StageFault>, bool),
+        call: impl FnOnce(&mut Instance) -> Result<T, StageFault>,
     ) -> Result<T, StageFault> {
         let mut instance = match self.instance.take().filter(|instance| instance.is_current(blueprint.revision)) {
             Some(instance) => instance,
             None => blueprint.start(self.pool.owner.as_ref(), may_move)?,
         };
-        instance.allow_move(may_move);
-        let (answer, again) = call(&mut instance);
-        if again && !blueprint.limits.fresh {
-            let bytes = instance.bytes();
+        instance.state().watch.may_move = may_move;
+        let answer = call(&mut instance);
+        if instance.is_usable && !blueprint.limits.fresh {
+            let bytes = instance.state().bytes();
             let ticket = instance.ticket.get_or_insert_with(|| Ticket::new(blueprint, self.pool.this.clone()));
             ticket.renew(blueprint.shared.ticker.now(), bytes);
             self.instance = Some(instance);

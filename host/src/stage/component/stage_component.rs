@@ -355,7 +355,7 @@ impl<S: AsRef<str>> Call for Generate<S> {
         self.cache.as_ref().len() + self.key.as_ref().len() + self.content.as_ref().map_or(0, Bytes::len)
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<String, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<String, StageFault> {
         blueprint.call(instance, blueprint.limits.output.min(MAX_IDENTITY), String::len, |functions, store| {
             let (cache, key) = (self.cache.as_ref().to_owned(), self.key.as_ref().to_owned());
             functions.generate.call(store, (cache, key, self.content.clone()))
@@ -374,7 +374,7 @@ impl Call for Serialize {
         self.0.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Bytes, StageFault> {
         let takes_json = blueprint.code.exports.use_json.is_some() && self.0.len() <= MAX_FOR_JSON;
         let json = takes_json.then(|| to_marked_json(&self.0, Fidelity::Bytes)).flatten();
         let written = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
@@ -396,13 +396,13 @@ impl Call for Deserialize {
         self.0.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
-        let (value, is_usable) = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Bytes, StageFault> {
+        let value = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
             functions.deserialize.call(store, (self.0.clone(),))
-        });
-        let is_json = |value: &Bytes| blueprint.code.exports.use_json.is_some() && is_marked_json(value);
+        })?;
+        let is_json = blueprint.code.exports.use_json.is_some() && is_marked_json(&value);
         // Malformed JSON stays as it is, and is refused like any other bytes that are no CBOR.
-        (value.map(|value| if is_json(&value) { from_marked_json(&value).map_or(value, Bytes::from) } else { value }), is_usable)
+        Ok(if is_json { from_marked_json(&value).map_or(value, Bytes::from) } else { value })
     }
 }
 
@@ -417,7 +417,7 @@ impl Call for Compress {
         self.0.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Option<Bytes>, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Option<Bytes>, StageFault> {
         // The input is the output of a later call, which decompresses it.
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len().max(self.0.len()));
         let written = blueprint.call(instance, blueprint.limits.output, size, |functions, store| {
@@ -443,7 +443,7 @@ impl Call for Decompress {
         self.bytes.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Bytes, StageFault> {
         let max = blueprint.limits.output.min(self.max_size);
         let stated = if self.lifts_limit { largest_expansion(&self.bytes) } else { max };
         blueprint

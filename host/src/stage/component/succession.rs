@@ -150,8 +150,8 @@ impl<'a> Trial<'a> {
     fn call<C: Call>(&mut self, call: &C) -> Result<Option<C::Output>, Error> {
         let _measured = self.owner.and_then(|owner| owner.measure());
         let answer = self.instance.take().map_or_else(|| self.stage.start(self.owner, false), Ok).and_then(|mut instance| {
-            let (answer, again) = call.run(self.stage, &mut instance);
-            self.instance = (again && !self.stage.limits.fresh).then_some(instance);
+            let answer = call.run(self.stage, &mut instance);
+            self.instance = (instance.is_usable && !self.stage.limits.fresh).then_some(instance);
             answer
         });
         match answer {
