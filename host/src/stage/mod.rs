@@ -4,7 +4,6 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -182,10 +181,7 @@ impl<T> Future for MaybeReady<'_, T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut *self {
-            Self::Done(answer) => match answer.take() {
-                Some(answer) => Poll::Ready(answer),
-                None => Poll::Pending,
-            },
+            Self::Done(answer) => answer.take().map_or(Poll::Pending, Poll::Ready),
             Self::Later(answer) => answer.as_mut().poll(cx),
         }
     }

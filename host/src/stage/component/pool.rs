@@ -41,11 +41,6 @@ struct Slots {
     waiting: VecDeque<WaitingCall>,
 }
 
-/// A slot for one instance, and the idle instance in it, if any.
-struct Slot {
-    instance: Option<Box<Instance>>,
-}
-
 struct WaitingCall {
     pool: Arc<Pool>,
     answer: oneshot::Sender<Lease<Arc<Pool>>>,
@@ -79,8 +74,7 @@ impl Pool {
     /// Takes a slot if one is free.
     #[inline]
     pub(super) fn try_take(&self, limits: &StageLimits) -> Option<Lease<&Self>> {
-        let Slot { instance } = lock(&self.slots).take(limits.instances)?;
-        Some(Lease { pool: self, instance, passed_on: false })
+        lock(&self.slots).take(self, limits.instances)
     }
 
     /// Takes a slot as soon as one is free. Within a tokio runtime the wait has a time limit; elsewhere only the deadlines of the calls
@@ -92,9 +86,8 @@ impl Pool {
         let max = limits.instances;
         let receiver = {
             let mut slots = lock(&self.slots);
-            if let Some(Slot { instance }) = slots.take(max) {
-                drop(slots);
-                return Ok(Lease { pool: self, instance, passed_on: false });
+            if let Some(lease) = slots.take(Arc::clone(&self), max) {
+                return Ok(lease);
             }
             let (answer, receiver) = oneshot::channel();
             slots.waiting.push_back(WaitingCall { pool: Arc::clone(&self), answer });
@@ -152,10 +145,10 @@ impl Holding for Pool {
 }
 
 impl Slots {
-    fn take(&mut self, max: usize) -> Option<Slot> {
+    fn take<P: Deref<Target = Pool>>(&mut self, pool: P, max: usize) -> Option<Lease<P>> {
         (self.busy < max).then(|| {
             self.busy += 1;
-            Slot { instance: self.idle.take_latest() }
+            Lease { pool, instance: self.idle.take_latest(), passed_on: false }
         })
     }
 }

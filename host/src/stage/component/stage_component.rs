@@ -43,6 +43,7 @@ pub struct StageComponent {
     /// What the stages that are taken from this value use.
     builds: Arc<Builds>,
     pools: Arc<TenantPools>,
+    /// Whether all tenants use the same instances.
     shared: bool,
 }
 
@@ -174,9 +175,8 @@ impl StageComponent {
     }
 
     fn implementation(&self) -> Component {
-        let Self { name, builds, pools, shared } = self.clone();
-        let caller = Caller { pool: Arc::clone(&pools.unnamed), account: pools.unnamed.owner.clone() };
-        Component { name, builds, pools, caller, shared }
+        let pool = Arc::clone(&self.pools.unnamed);
+        Component { stage: self.clone(), caller: Caller { account: pool.owner.clone(), pool } }
     }
 
     fn has(&self, kind: StageKind) -> bool {
@@ -195,12 +195,8 @@ fn with_settings(format: Digest, stage: &Blueprint) -> Digest {
 /// A component as the implementation of a trait. Only created for traits whose interface the component exports.
 #[derive(Clone)]
 struct Component {
-    name: Arc<str>,
-    builds: Arc<Builds>,
-    pools: Arc<TenantPools>,
+    stage: StageComponent,
     caller: Caller,
-    /// Whether all tenants use the same instances.
-    shared: bool,
 }
 
 impl Component {
@@ -214,7 +210,7 @@ impl Component {
         B: Call<Output = C::Output>,
         C: Call + Send + 'static,
     {
-        let Some(build) = self.builds.of_operation() else { return MaybeReady::done(Err(self.caller.removed())) };
+        let Some(build) = self.stage.builds.of_operation() else { return MaybeReady::done(Err(self.caller.removed())) };
         match self.caller.call_now(&build.stage, &call) {
             Ok(answer) => MaybeReady::done(answer),
             Err(why) => self.caller.call_later(Arc::clone(&build.stage), to_owned(call), why),
@@ -224,14 +220,14 @@ impl Component {
     /// The same stage on this tenant's account, and unless it is shared, in instances that only this tenant uses.
     fn isolated(&self, tenant: &str) -> Option<Arc<Self>> {
         let mut bound = self.clone();
-        if self.shared {
+        if self.stage.shared {
             bound.caller.account = Some(binding::account()?);
         } else {
             if let Some(account) = binding::account() {
-                bound.pools = self.pools.of_account(&account);
+                bound.stage.pools = self.stage.pools.of_account(&account);
                 bound.caller.account = Some(account);
             }
-            bound.caller.pool = bound.pools.of_name(tenant);
+            bound.caller.pool = bound.stage.pools.of_name(tenant);
         }
         Some(Arc::new(bound))
     }
@@ -239,7 +235,7 @@ impl Component {
 
 impl fmt::Debug for Component {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Component").field(&self.name).finish()
+        f.debug_tuple("Component").field(&self.stage.name).finish()
     }
 }
 
@@ -269,7 +265,7 @@ impl Serializer for Component {
 
     /// A value can come back in a longer form. A serializer can also add parts of its settings, such as the defaults of a schema.
     fn may_exceed_limits(&self, value_bytes: usize, serialized_bytes: usize) -> bool {
-        self.builds.of_operation().is_some_and(|build| {
+        self.stage.builds.of_operation().is_some_and(|build| {
             let settings: usize =
                 build.stage.settings.iter().flat_map(|settings| &settings.0).map(|(_, value)| value.len()).sum();
             let added = (serialized_bytes + 1).saturating_mul(settings.min(MAX_FROM_SETTINGS));
@@ -279,7 +275,7 @@ impl Serializer for Component {
     }
 
     fn format(&self) -> Option<Digest> {
-        Some(self.builds.of_operation()?.format)
+        Some(self.stage.builds.of_operation()?.format)
     }
 
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Serializer>> {
@@ -298,7 +294,7 @@ impl Compressor for Component {
 
     /// Asks again with a `max-size` that the value cannot exceed. The sandbox still limits the call.
     fn check_refused_size(&self, bytes: Bytes, max_size: u64) -> MaybeReady<'_, ()> {
-        let max = self.builds.of_operation().map_or(max_size, |build| build.stage.limits.output.min(max_size));
+        let max = self.stage.builds.of_operation().map_or(max_size, |build| build.stage.limits.output.min(max_size));
         if largest_expansion(&bytes) <= max {
             return MaybeReady::done(Ok(()));
         }
@@ -313,7 +309,7 @@ impl Compressor for Component {
     }
 
     fn format(&self) -> Option<Digest> {
-        Some(self.builds.of_operation()?.format)
+        Some(self.stage.builds.of_operation()?.format)
     }
 
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Compressor>> {

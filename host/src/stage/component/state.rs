@@ -16,7 +16,7 @@ const MAX_PARTS: usize = 256;
 const MAX_PRINTED: usize = 2048;
 
 /// The data of an instance's store: its use of memory, and what it printed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct InstanceState {
     max_memory: usize,
     max_table: usize,
@@ -33,18 +33,7 @@ pub(super) struct InstanceState {
 
 impl InstanceState {
     pub(super) fn new(max_memory: u64, max_table: usize, share: Option<MemoryShare>) -> Self {
-        Self {
-            max_memory: usize::try_from(max_memory).unwrap_or(usize::MAX),
-            max_table,
-            memory: 0,
-            table: 0,
-            share,
-            denied: None,
-            watch: Watch::default(),
-            printed: Vec::new(),
-            random: 0,
-            secure_bytes: 0,
-        }
+        Self { max_memory: usize::try_from(max_memory).unwrap_or(usize::MAX), max_table, share, ..Self::default() }
     }
 
     /// Begins a call: discards the state of the previous one.
