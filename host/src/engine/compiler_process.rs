@@ -3,7 +3,6 @@
 //! That process is this program again. It becomes a compiler in [`compiler_process`], if its `main` begins with that call. On Linux, any
 //! other program becomes one before its `main`.
 
-use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -68,6 +67,7 @@ extern "C" fn before_main() {
 /// The variables that make a compiler of this program.
 const TARGET: &str = "BELLWETHER_COMPILE_FOR";
 const BEFORE_MAIN: &str = "BELLWETHER_COMPILE_BEFORE_MAIN";
+/// The directory of the code cache. Empty without one.
 const CACHE: &str = "BELLWETHER_COMPILE_INTO";
 const MEMORY: &str = "BELLWETHER_COMPILE_MEMORY";
 const MILLISECONDS: &str = "BELLWETHER_COMPILE_MILLISECONDS";
@@ -237,7 +237,8 @@ fn run_compiler(reader: fn(&[u8])) -> Option<ExitCode> {
     };
     // Without a reader, nobody waits for the result.
     let _ = std::io::stderr().write_all(STARTED.as_bytes());
-    let code_cache = cache_of_variable(std::env::var_os(CACHE));
+    let directory = std::env::var_os(CACHE).filter(|directory| !directory.is_empty());
+    let code_cache = directory.map_or(CodeCache::Off, |directory| CodeCache::Directory(directory.into()));
     let memory: u64 = std::env::var(MEMORY).ok()?.parse().ok()?;
     let is_low = std::env::var(LOW_PRIORITY).as_deref() != Ok("false");
     let limited = limit_memory(memory.saturating_add(RESERVED_MEMORY));
@@ -319,11 +320,6 @@ impl Target {
             _ => None,
         }
     }
-}
-
-/// The variable has the directory, or is empty without a cache.
-fn cache_of_variable(variable: Option<OsString>) -> CodeCache {
-    variable.filter(|directory| !directory.is_empty()).map_or(CodeCache::Off, |directory| CodeCache::Directory(directory.into()))
 }
 
 /// Waits until no other compiler has the turn for a part. That one has then put the code into the cache, or has ended. So components

@@ -2,8 +2,10 @@
 
 use wasmparser::{
     AbstractHeapType, ComponentAlias, ComponentExternalKind as Kind, ComponentInstance, ComponentOuterAliasKind,
-    ComponentTypeRef, Encoding, HeapType, Instance, Parser, Payload, RefType, WasmFeatures,
+    ComponentTypeRef, Encoding, HeapType, Instance, Payload, RefType,
 };
+
+use super::split::parser;
 
 /// The most core instances of a guest, and the most tables. Each shared library of a component needs a few.
 pub(crate) const INSTANCES: usize = 1_000;
@@ -51,11 +53,9 @@ struct Scope {
 impl Footprint {
     /// Reads a component, which need not be valid.
     pub(crate) fn read(bytes: &[u8]) -> wasmparser::Result<Self> {
-        let mut parser = Parser::new(0);
-        parser.set_features(WasmFeatures::all());
         let (mut scope, mut outer, mut largest) = (Scope::default(), Vec::new(), 0_u64);
         let (mut has_heap, mut has_objects, mut has_shared_memory) = (false, false, false);
-        for payload in parser.parse_all(bytes) {
+        for payload in parser(0).parse_all(bytes) {
             match payload.inspect(|payload| has_heap |= needs_heap(payload))? {
                 types @ Payload::TypeSection(_) => has_objects |= needs_heap(&types),
                 Payload::MemorySection(memories) => {
@@ -79,13 +79,8 @@ impl Footprint {
             }
         }
         let all = scope.components.pop().unwrap_or_default();
-        Ok(Self {
-            bytes: all.bytes.saturating_add(all.unknown.saturating_mul(largest)),
-            has_heap,
-            has_objects,
-            has_shared_memory,
-            ..all
-        })
+        let bytes = all.bytes.saturating_add(all.unknown.saturating_mul(largest));
+        Ok(Self { bytes, has_heap, has_objects, has_shared_memory, ..all })
     }
 
     pub(super) fn check_instances(&self) -> wasmtime::Result<()> {

@@ -62,12 +62,9 @@ pub(super) fn turn_off(wasm: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// Where the code of the result of [`turn_off`] was in the original.
-pub(super) fn moves(original: &[u8], changed: &[u8]) -> Vec<Move> {
-    code_sections(original)
-        .zip(code_sections(changed))
-        .map(|(before, now)| Move { module: None, now, before: before.start })
-        .collect()
+/// Where the code of a rewritten component was in the original. `now` has the places of the original's sections of code.
+pub(super) fn moves(original: &[u8], now: impl Iterator<Item = Range<usize>>) -> Vec<Move> {
+    code_sections(original).zip(now).map(|(before, now)| Move { module: None, now, before: before.start }).collect()
 }
 
 pub(super) fn code_sections(wasm: &[u8]) -> impl Iterator<Item = Range<usize>> {

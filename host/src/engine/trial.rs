@@ -5,7 +5,7 @@
 //! puts the code into the code cache, where this one finds it. Without such a process, a thread compiles: it gets the same time, but goes
 //! on afterwards.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -49,9 +49,9 @@ impl ReadingTrial {
     /// # Errors
     /// A text that continues a sentence about the input.
     pub fn run(&self, name: &str, input: &[u8], digest: ComponentDigest) -> Result<(), String> {
-        let known = self.cache.as_ref().map(|cache| KnownComponent(cache.mark(&format!("reader-{digest}"))));
-        if !known.as_ref().is_some_and(KnownComponent::is_known) && try_in_process(name, input, None, None, &self.limits, &[])? {
-            known.iter().for_each(KnownComponent::record);
+        let mark = self.cache.as_ref().map(|cache| cache.mark(&format!("reader-{digest}")));
+        if !mark.as_deref().is_some_and(Path::exists) && try_in_process(name, input, None, None, &self.limits, &[])? {
+            record_trial(mark.as_deref());
         }
         Ok(())
     }
@@ -86,7 +86,7 @@ pub(crate) fn compile_within(
     }
     let Some(changed) = images::turn_off(wasm) else { return load(wasm, digest) };
     tracing::info!(component = name, "file descriptors are scarce, so its instances copy their data: raise `ulimit -n`");
-    Ok(load(&changed, ComponentDigest::of(&changed))?.after_moves(images::moves(wasm, &changed)))
+    Ok(load(&changed, ComponentDigest::of(&changed))?.after_moves(images::moves(wasm, images::code_sections(&changed))))
 }
 
 /// An error continues a sentence about the component.
@@ -98,11 +98,11 @@ fn compile(
     compiler: &PartCompiler,
 ) -> Result<CompiledComponent, String> {
     let (target, code_cache) = (compiler.target, compiler.cache());
-    let known = KnownComponent::of(digest, target, code_cache);
-    let is_known = known.as_ref().is_some_and(KnownComponent::is_known);
+    let mark = code_cache.map(|cache| cache.mark(&target.mark(digest)));
+    let is_known = mark.as_deref().is_some_and(Path::exists);
     let has_trial = !is_known && try_in_process(name, wasm, Some(target), code_cache, limits, &compiler.parts_in_use())?;
     if has_trial {
-        known.iter().for_each(KnownComponent::record);
+        record_trial(mark.as_deref());
     }
     let (compiler, splitting) = (compiler.clone(), splitting(limits.share_interpreters));
     let compile = move |wasm: &[u8]| compiler.compile(wasm, digest, splitting).map_err(|why| target.refusal(&why));
@@ -111,7 +111,7 @@ fn compile(
             return compile_on_thread(name, wasm, limits, compile)?;
         }
         // The code of a known component may no longer be in the cache.
-        let _mention = is_known.then(|| MentionIfLong::start(name));
+        let _mention = is_known.then(|| mention_if_long(name));
         compile(wasm)
     };
     let Some(cache) = code_cache else { return compile_here() };
@@ -138,8 +138,8 @@ fn compile_on_thread<T: Send + 'static>(
 ) -> Result<T, String> {
     let (sender, receiver) = mpsc::channel();
     let (wasm, dispatch) = (wasm.to_vec(), tracing::dispatcher::get_default(Clone::clone));
-    let thread = std::thread::Builder::new().name("bellwether-compiler".to_owned());
-    thread
+    std::thread::Builder::new()
+        .name("bellwether-compiler".to_owned())
         .spawn(move || sender.send(tracing::dispatcher::with_default(&dispatch, || compile(&wasm))))
         .map_err(|why| format!("cannot be compiled, as no thread starts: {why}"))?;
     let compiled = receiver.recv_timeout(LONG.min(limits.time)).or_else(|_| {
@@ -154,24 +154,18 @@ pub(super) fn mention(name: &str) {
     tracing::warn!(component = name, "compiling it, which takes a while");
 }
 
-/// Mentions a compilation on this thread if it takes long, until this is dropped.
-struct MentionIfLong {
-    _end: Option<mpsc::Sender<()>>,
-}
-
-impl MentionIfLong {
-    fn start(name: &str) -> Self {
-        let (end, ended) = mpsc::channel::<()>();
-        let (name, dispatch) = (name.to_owned(), tracing::dispatcher::get_default(Clone::clone));
-        let wait = move || {
-            if ended.recv_timeout(LONG) == Err(mpsc::RecvTimeoutError::Timeout) {
-                tracing::dispatcher::with_default(&dispatch, || mention(&name));
-            }
-        };
-        // Without a thread, nothing is mentioned.
-        let thread = std::thread::Builder::new().name("bellwether-compiler".to_owned()).spawn(wait);
-        Self { _end: thread.is_ok().then_some(end) }
-    }
+/// Mentions a compilation on this thread if it takes long, until the result is dropped.
+fn mention_if_long(name: &str) -> mpsc::Sender<()> {
+    let (end, ended) = mpsc::channel();
+    let (name, dispatch) = (name.to_owned(), tracing::dispatcher::get_default(Clone::clone));
+    let wait = move || {
+        if ended.recv_timeout(LONG) == Err(mpsc::RecvTimeoutError::Timeout) {
+            tracing::dispatcher::with_default(&dispatch, || mention(&name));
+        }
+    };
+    // Without a thread, nothing is mentioned.
+    let _ = std::thread::Builder::new().name("bellwether-compiler".to_owned()).spawn(wait);
+    end
 }
 
 impl Target {
@@ -201,24 +195,11 @@ impl Target {
     }
 }
 
-/// The mark of a component that was compiled within the limits on this machine. Even if its code is no longer in the cache, it can be compiled
+/// Marks a component that was compiled within the limits on this machine. Even if its code is no longer in the cache, it can be compiled
 /// again without a trial.
-struct KnownComponent(PathBuf);
-
-impl KnownComponent {
-    /// `None` without a directory for marks.
-    fn of(digest: ComponentDigest, target: Target, code_cache: Option<&OpenCodeCache>) -> Option<Self> {
-        Some(Self(code_cache?.mark(&target.mark(digest))))
-    }
-
-    fn is_known(&self) -> bool {
-        self.0.exists()
-    }
-
-    fn record(&self) {
-        if let Err(why) = create_mark(&self.0) {
-            tracing::debug!("the next start compiles the component twice: {why}");
-        }
+fn record_trial(mark: Option<&Path>) {
+    if let Some(Err(why)) = mark.map(create_mark) {
+        tracing::debug!("the next start compiles the component twice: {why}");
     }
 }
 

@@ -22,7 +22,7 @@ use wasmparser::{
     CompositeInnerType, Encoding, Payload, Validator, WasmFeatures,
 };
 
-use super::images::{MAX_DEPTH, code_sections};
+use super::images::{MAX_DEPTH, moves};
 use super::split::{Move, has_valid_structure, parser};
 
 /// The index of the stubs among the modules of each component, and among its core instances.
@@ -42,8 +42,7 @@ pub(super) fn rewrite(wasm: &[u8]) -> Option<(Vec<u8>, Vec<Move>)> {
         return None;
     }
     let changed = write(wasm)?;
-    let moves = code_sections(wasm).zip(code_without_stubs(&changed));
-    let moves = moves.map(|(before, now)| Move { module: None, now, before: before.start }).collect();
+    let moves = moves(wasm, code_without_stubs(&changed));
     Some((changed, moves))
 }
 

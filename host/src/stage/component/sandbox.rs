@@ -164,11 +164,7 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
                 if is_secure {
                     cx.data_mut().count_secure(len);
                 }
-                if len > RANDOM {
-                    return Err(wasmtime::Error::msg(format!(
-                        "it asked for {len} random bytes, but at most {RANDOM} are available"
-                    )));
-                }
+                wasmtime::ensure!(len <= RANDOM, "it asked for {len} random bytes, but at most {RANDOM} are available");
                 let mut bytes = Vec::new();
                 while (bytes.len() as u64) < len {
                     bytes.extend(cx.data_mut().random().to_le_bytes());
