@@ -140,46 +140,33 @@ impl OpenComponent {
 
 /// What replaces a built-in function. A stage can write to a stream, so that printing does not end it. Every read traps, so no stage
 /// can miss what was written.
-#[derive(Clone, Copy)]
-enum Stub {
-    GetContext(u32),
-    SetContext(u32),
-    NewStream,
-    DiscardWrite,
-    DoNothing,
-    Trap,
+struct Stub {
+    code: Function,
+    traps: bool,
 }
 
 impl Stub {
     /// `None` for a function that stays. The compiler then refuses an asynchronous export.
     fn of(function: &CanonicalFunction) -> Option<Self> {
         use CanonicalFunction as F;
+        let mut stub = Self { code: Function::new([]), traps: false };
+        let mut code = stub.code.instructions();
         match function {
-            F::Lift { .. } | F::ResourceNew { .. } | F::ResourceDrop { .. } | F::ResourceRep { .. } => None,
-            F::Lower { options, .. } => options.contains(&CanonicalOption::Async).then_some(Self::Trap),
-            F::ContextGet { slot, .. } => Some(Self::GetContext(*slot)),
-            F::ContextSet { slot, .. } => Some(Self::SetContext(*slot)),
-            F::StreamNew { .. } => Some(Self::NewStream),
-            F::StreamWrite { .. } => Some(Self::DiscardWrite),
-            F::StreamDropReadable { .. } | F::StreamDropWritable { .. } | F::FutureDropReadable { .. } => Some(Self::DoNothing),
-            _ => Some(Self::Trap),
-        }
-    }
-
-    fn code(self) -> Function {
-        let mut function = Function::new([]);
-        let mut code = function.instructions();
-        match self {
-            Self::GetContext(slot) => code.global_get(slot).end(),
-            Self::SetContext(slot) => code.local_get(0).global_set(slot).end(),
+            F::Lift { .. } | F::ResourceNew { .. } | F::ResourceDrop { .. } | F::ResourceRep { .. } => return None,
+            F::Lower { options, .. } if !options.contains(&CanonicalOption::Async) => return None,
+            F::ContextGet { slot, .. } => code.global_get(*slot).end(),
+            F::ContextSet { slot, .. } => code.local_get(0).global_set(*slot).end(),
             // The handles of its two ends. Libraries take 0 for no handle.
-            Self::NewStream => code.i64_const(2 << 32 | 1).end(),
-            // The number of written items, above four bits with the status "completed".
-            Self::DiscardWrite => code.local_get(2).i32_const(4).i32_shl().end(),
-            Self::DoNothing => code.end(),
-            Self::Trap => code.unreachable().end(),
+            F::StreamNew { .. } => code.i64_const(2 << 32 | 1).end(),
+            // It discards the items, and returns their number above four bits with the status "completed".
+            F::StreamWrite { .. } => code.local_get(2).i32_const(4).i32_shl().end(),
+            F::StreamDropReadable { .. } | F::StreamDropWritable { .. } | F::FutureDropReadable { .. } => code.end(),
+            _ => {
+                stub.traps = true;
+                code.unreachable().end()
+            }
         };
-        function
+        Some(stub)
     }
 }
 
@@ -193,8 +180,8 @@ fn module_of(stubs: &[(Stub, FuncType)]) -> Module {
         types.ty().func_type(ty);
         functions.function(index);
         exports.export(&index.to_string(), ExportKind::Func, index);
-        code.function(&stub.code());
-        if matches!(stub, Stub::Trap) {
+        code.function(&stub.code);
+        if stub.traps {
             traps.append(index, TRAP_NAME);
         }
     }
