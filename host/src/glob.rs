@@ -223,19 +223,12 @@ fn set(rest: &mut std::str::Chars<'_>) -> Result<Token, &'static str> {
         };
         let mut ahead = rest.clone();
         // A `-` at the end of a set is literal.
-        let to = match (ahead.next(), ahead.next()) {
-            (Some('-'), Some(']') | None) => from,
-            (Some('-'), Some('\\')) => {
-                let to = ahead.next().ok_or(ESCAPE)?;
-                *rest = ahead;
-                to
-            }
-            (Some('-'), Some(to)) => {
-                *rest = ahead;
-                to
-            }
-            _ => from,
+        let (Some('-'), Some(to)) = (ahead.next(), ahead.next().filter(|to| *to != ']')) else {
+            ranges.push((from, from));
+            continue;
         };
+        let to = if to == '\\' { ahead.next().ok_or(ESCAPE)? } else { to };
+        *rest = ahead;
         ranges.push((from.min(to), from.max(to)));
     }
 }

@@ -3,6 +3,7 @@
 //! This is read in milliseconds, because code is skipped and nothing is compiled or validated. So a file with the wrong exports or imports is
 //! refused before minutes of compiling. What this check cannot see, the compiler and the linker find later.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::error::StageKind;
@@ -170,10 +171,7 @@ impl ComponentInfo {
             let (package, _) = path.split_once('/')?;
             package.starts_with(NAMESPACE).then(|| format!("{package}@{version}"))
         };
-        let mut packages: Vec<_> = self.imports().chain(self.exports()).filter_map(package).collect();
-        packages.sort();
-        packages.dedup();
-        packages
+        self.imports().chain(self.exports()).filter_map(package).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// The rights that it may need.
@@ -191,10 +189,7 @@ impl ComponentInfo {
             };
             NEEDS.into_iter().find(|(pattern, _)| shows(pattern)).map(|(_, need)| need)
         };
-        let mut needs: Vec<_> = self.imports.iter().filter_map(of).collect();
-        needs.sort();
-        needs.dedup();
-        needs
+        self.imports.iter().filter_map(of).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// The language that it was written in; `None` if its tools do not say.

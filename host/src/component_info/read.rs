@@ -50,7 +50,7 @@ impl ComponentInfo {
             }
             _ => return Err(format!("is not WebAssembly: {HOW}")),
         };
-        let mut outline = Outline::new(bytes);
+        let mut outline = Outline { file: bytes, ..Outline::default() };
         let read = Extent::default().add(bytes, is_module, 1).and_then(|()| {
             if is_module {
                 outline.producers.add_module(bytes);
@@ -152,6 +152,7 @@ impl Extent {
 }
 
 /// What was found so far.
+#[derive(Default)]
 struct Outline<'a> {
     file: &'a [u8],
     imports: Vec<Import>,
@@ -164,12 +165,7 @@ struct Outline<'a> {
     instances: HashMap<u64, ImportContent>,
 }
 
-impl<'a> Outline<'a> {
-    fn new(file: &'a [u8]) -> Self {
-        let (imports, exports, producers) = (Vec::new(), Vec::new(), Producers::default());
-        Self { file, imports, exports, may_export_async: false, producers, types: 0, instances: HashMap::new() }
-    }
-
+impl Outline<'_> {
     fn add_section(&mut self, payload: Payload<'_>, nested: &[u8]) -> Result<(), Damage> {
         match payload {
             Payload::ComponentTypeSection(types) => self.add_types(types)?,
