@@ -259,13 +259,6 @@ impl Envelope {
     /// # Errors
     /// [`Corrupt`] for an entry that is foreign, truncated, too long, damaged, or of a later version.
     pub fn open(key: &str, mut stored: Bytes) -> Result<(Self, Bytes), Corrupt> {
-        let (envelope, payload) = Self::look(key, &stored)?;
-        // Advancing the buffer avoids a second reference to the same bytes, which a slice would need.
-        stored.advance(stored.len() - payload.len());
-        Ok((envelope, stored))
-    }
-
-    fn look<'a>(key: &str, stored: &'a [u8]) -> Result<(Self, &'a [u8]), Corrupt> {
         let key = || key.to_owned();
         let length = |expected| Corrupt::Length { key: key(), size: stored.len(), expected };
         if !stored.starts_with(&MAGIC) {
@@ -277,27 +270,23 @@ impl Envelope {
             Some(&version) if version > VERSION => return Err(Corrupt::Version { key: key(), version, newest: VERSION }),
             Some(&version) => version,
         };
-        let Some(opened) = layout::open(version, stored) else {
-            return Err(length(match version {
-                1 => HEADER,
-                2 => CLAIMABLE_HEADER,
-                _ => tags::header(stored) + digests::size(stored),
-            }));
-        };
+        let opened = layout::open(version, &stored).ok_or_else(|| length(layout::payload_start(version, &stored)))?;
+        let header = stored.len() - opened.payload.len();
         let Some(envelope) = opened.envelope else {
             return Err(Corrupt::Flags { key: key(), flags: opened.flags });
         };
         if opened.payload.len() as u64 != u64::from(opened.length) {
-            let header = stored.len() - opened.payload.len();
             return Err(length(usize::try_from(opened.length).unwrap_or(usize::MAX).saturating_add(header)));
         }
         if !opened.whole {
             return Err(Corrupt::Checksum { key: key() });
         }
-        if is_tagged(stored) && tags(stored).is_empty() {
+        if is_tagged(&stored) && tags(&stored).is_empty() {
             return Err(Corrupt::Tags { key: key() });
         }
-        Ok((envelope, opened.payload))
+        // Advancing the buffer avoids a second reference to the same bytes, which a slice would need.
+        stored.advance(header);
+        Ok((envelope, stored))
     }
 }
 

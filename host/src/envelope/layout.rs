@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use super::cipher::{AUTHENTICATOR, Cipher, NONCE};
-use super::{CLAIMABLE_HEADER, Claim, ENCRYPTED, Envelope, HEADER, MAGIC, PayloadKind, StageId, TAGGED, digests, tags};
+use super::{CLAIMABLE_HEADER, Claim, ENCRYPTED, Envelope, HEADER, MAGIC, PayloadKind, StageId, digests, tags};
 
 /// An entry before its length and checksum are checked.
 pub(super) struct Opened<'a> {
@@ -104,10 +104,7 @@ pub(super) fn open(version: u8, stored: &[u8]) -> Option<Opened<'_>> {
         _ => (&CHECKED_2, rest.try_get_u64_le().ok()?, rest.try_get_u32_le().ok()?),
     };
     let (length, expected) = (rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
-    let payload = match version {
-        TAGGED.. => tags::split(stored)?.1.get(digests::size(stored)..)?,
-        _ => rest,
-    };
+    let payload = stored.get(payload_start(version, stored)..)?;
     let holds = match version {
         1 => (flags & !COMPRESSED == 0).then_some(PayloadKind::Value),
         _ => holds(flags),
@@ -123,6 +120,15 @@ pub(super) fn open(version: u8, stored: &[u8]) -> Option<Opened<'_>> {
         took,
     });
     Some(Opened { envelope, flags, length, payload, whole: checksum(stored, checked, &[rest]) == expected })
+}
+
+/// How many bytes come before the payload, as far as `stored` tells.
+pub(super) fn payload_start(version: u8, stored: &[u8]) -> usize {
+    match version {
+        1 => HEADER,
+        2 => CLAIMABLE_HEADER,
+        _ => tags::header(stored) + digests::size(stored),
+    }
 }
 
 /// The meaning of the payload of an entry of version 2 or later, by its flags; `None` for unknown flags.

@@ -1,6 +1,6 @@
 //! What the header of an entry says about the key and the stages that wrote it. Nothing here is verified.
 
-use super::{CLAIMABLE_HEADER, Digest, EntryOrigin, HEADER, KeyId, MAGIC, StageId, VERSION, digests, has_no_value, key_id, tags};
+use super::{Digest, EntryOrigin, KeyId, MAGIC, StageId, VERSION, digests, has_no_value, key_id, layout};
 
 /// Entries with equal stamps need the same key and stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -45,11 +45,8 @@ impl WritingStages {
 
 /// Where the payload of an entry is, from its first 61 bytes.
 pub(crate) fn payload_range(head: &[u8]) -> Option<std::ops::Range<usize>> {
-    let (start, length_at) = match EntryOrigin::at(head)?.version {
-        1 => (HEADER, 30),
-        2 => (CLAIMABLE_HEADER, 42),
-        _ => (tags::header(head) + digests::size(head), 42),
-    };
+    let version = EntryOrigin::at(head)?.version;
+    let (start, length_at) = (layout::payload_start(version, head), if version == 1 { 30 } else { 42 });
     let length = u32::from_le_bytes(*head.get(length_at..)?.first_chunk()?);
     Some(start..start.saturating_add(usize::try_from(length).ok()?))
 }
