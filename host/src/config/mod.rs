@@ -4,11 +4,12 @@
 //! errors.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::fmt::Display;
+use std::path::Path;
 
 use self::store::ConfiguredStore;
 use crate::error::{Error, Invalid};
-use crate::files::text::decode;
+use crate::files::{limited_read, text::decode};
 use crate::runtime::{GuestPolicy, RuntimeBuilder};
 use crate::store::StoreBuilder;
 
@@ -24,7 +25,6 @@ mod imports;
 mod isolation;
 mod owners;
 mod registries;
-mod route_table;
 mod schema;
 mod secret;
 mod store;
@@ -41,8 +41,6 @@ pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 pub use imports::ImportsConfig;
 #[doc(hidden)]
 pub use owners::ConfiguredOwners;
-#[doc(hidden)]
-pub use route_table::RouteTable;
 pub use tenants::ConfiguredStage;
 pub use token::BearerTokens;
 
@@ -74,13 +72,9 @@ impl Config {
     pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {
         let path = path.as_ref();
         let what = path.display().to_string();
-        match crate::files::limited_read::text_file(path)
-            .map_err(|why| why.to_string())
-            .and_then(|file| decode(&file).map_err(|why| why.to_string()))
-        {
-            Ok(text) => read(&text, &what, path.parent().unwrap_or(Path::new(""))),
-            Err(why) => Err(Invalid::Config { what, why: format!("cannot be read: {why}") }.into()),
-        }
+        let unreadable = |why: &dyn Display| Invalid::Config { what: what.clone(), why: format!("cannot be read: {why}") };
+        let file = limited_read::text_file(path).map_err(|why| unreadable(&why))?;
+        read(&decode(&file).map_err(|why| unreadable(&why))?, &what, path.parent().unwrap_or(Path::new("")))
     }
 
     /// Parses a text. Relative paths in it are relative to the working directory.
@@ -155,7 +149,7 @@ impl Config {
     /// Whether it names a store, even `memory:`. Without one, each process has its own entries.
     #[must_use]
     pub fn has_store(&self) -> bool {
-        self.store.is_named()
+        self.store.is_named
     }
 
     /// Whether it names a store for locks alone.
@@ -261,8 +255,7 @@ fn read(text: &str, what: &str, directory: &Path) -> Result<Config, Error> {
     }
     let file = toml::from_str::<file::File>(text).map_err(|why| refuse(explain::parse_error(text, &why)))?;
     let table = toml::from_str(text).map_err(|why| refuse(explain::parse_error(text, &why)))?;
-    let resolve = |path: &Path| -> PathBuf { directory.join(path) };
-    build::build(file, FixedSettings::of(&table), &resolve).map_err(|why| match why {
+    build::build(file, FixedSettings::of(&table), directory).map_err(|why| match why {
         build::Refused::Error(why) if !matches!(why, Error::Invalid(Invalid::Config { .. })) => why,
         why => refuse(explain::refusal(text, "", why)),
     })

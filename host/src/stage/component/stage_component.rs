@@ -43,6 +43,7 @@ pub struct StageComponent {
     /// What the stages that are taken from this value use.
     builds: Arc<Builds>,
     pools: Arc<TenantPools>,
+    /// Whether all tenants use the same instances.
     shared: bool,
 }
 
@@ -174,16 +175,15 @@ impl StageComponent {
     }
 
     fn implementation(&self) -> Component {
-        let Self { name, builds, pools, shared } = self.clone();
-        let caller = Caller { pool: Arc::clone(&pools.unnamed), account: pools.unnamed.owner.clone() };
-        Component { name, builds, pools, caller, shared }
+        let pool = Arc::clone(&self.pools.unnamed);
+        Component { stage: self.clone(), caller: Caller { account: pool.owner.clone(), pool } }
     }
 
     fn has(&self, kind: StageKind) -> bool {
         self.builds.present().is_some_and(|build| match kind {
-            StageKind::Identity => build.stage.code.exports.identity.is_some(),
-            StageKind::Serializer => build.stage.code.exports.serializer.is_some(),
-            StageKind::Compressor => build.stage.code.exports.compressor.is_some(),
+            StageKind::Identity => build.stage.code.exports.generate.is_some(),
+            StageKind::Serializer => build.stage.code.exports.serialize.is_some(),
+            StageKind::Compressor => build.stage.code.exports.compress.is_some(),
         })
     }
 }
@@ -195,12 +195,8 @@ fn with_settings(format: Digest, stage: &Blueprint) -> Digest {
 /// A component as the implementation of a trait. Only created for traits whose interface the component exports.
 #[derive(Clone)]
 struct Component {
-    name: Arc<str>,
-    builds: Arc<Builds>,
-    pools: Arc<TenantPools>,
+    stage: StageComponent,
     caller: Caller,
-    /// Whether all tenants use the same instances.
-    shared: bool,
 }
 
 impl Component {
@@ -214,7 +210,7 @@ impl Component {
         B: Call<Output = C::Output>,
         C: Call + Send + 'static,
     {
-        let Some(build) = self.builds.of_operation() else { return MaybeReady::done(Err(self.caller.removed())) };
+        let Some(build) = self.stage.builds.of_operation() else { return MaybeReady::done(Err(self.caller.removed())) };
         match self.caller.call_now(&build.stage, &call) {
             Ok(answer) => MaybeReady::done(answer),
             Err(why) => self.caller.call_later(Arc::clone(&build.stage), to_owned(call), why),
@@ -224,14 +220,14 @@ impl Component {
     /// The same stage on this tenant's account, and unless it is shared, in instances that only this tenant uses.
     fn isolated(&self, tenant: &str) -> Option<Arc<Self>> {
         let mut bound = self.clone();
-        if self.shared {
+        if self.stage.shared {
             bound.caller.account = Some(binding::account()?);
         } else {
             if let Some(account) = binding::account() {
-                bound.pools = self.pools.of_account(&account);
+                bound.stage.pools = self.stage.pools.of_account(&account);
                 bound.caller.account = Some(account);
             }
-            bound.caller.pool = bound.pools.of_name(tenant);
+            bound.caller.pool = bound.stage.pools.of_name(tenant);
         }
         Some(Arc::new(bound))
     }
@@ -239,7 +235,7 @@ impl Component {
 
 impl fmt::Debug for Component {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Component").field(&self.name).finish()
+        f.debug_tuple("Component").field(&self.stage.name).finish()
     }
 }
 
@@ -269,7 +265,7 @@ impl Serializer for Component {
 
     /// A value can come back in a longer form. A serializer can also add parts of its settings, such as the defaults of a schema.
     fn may_exceed_limits(&self, value_bytes: usize, serialized_bytes: usize) -> bool {
-        self.builds.of_operation().is_some_and(|build| {
+        self.stage.builds.of_operation().is_some_and(|build| {
             let settings: usize =
                 build.stage.settings.iter().flat_map(|settings| &settings.0).map(|(_, value)| value.len()).sum();
             let added = (serialized_bytes + 1).saturating_mul(settings.min(MAX_FROM_SETTINGS));
@@ -279,7 +275,7 @@ impl Serializer for Component {
     }
 
     fn format(&self) -> Option<Digest> {
-        Some(self.builds.of_operation()?.format)
+        Some(self.stage.builds.of_operation()?.format)
     }
 
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Serializer>> {
@@ -298,7 +294,7 @@ impl Compressor for Component {
 
     /// Asks again with a `max-size` that the value cannot exceed. The sandbox still limits the call.
     fn check_refused_size(&self, bytes: Bytes, max_size: u64) -> MaybeReady<'_, ()> {
-        let max = self.builds.of_operation().map_or(max_size, |build| build.stage.limits.output.min(max_size));
+        let max = self.stage.builds.of_operation().map_or(max_size, |build| build.stage.limits.output.min(max_size));
         if largest_expansion(&bytes) <= max {
             return MaybeReady::done(Ok(()));
         }
@@ -313,7 +309,7 @@ impl Compressor for Component {
     }
 
     fn format(&self) -> Option<Digest> {
-        Some(self.builds.of_operation()?.format)
+        Some(self.stage.builds.of_operation()?.format)
     }
 
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Compressor>> {
@@ -344,11 +340,6 @@ fn largest_expansion(compressed: &[u8]) -> u64 {
     (compressed.len() as u64).saturating_mul(MAX_EXPANSION)
 }
 
-/// The error for a stage that the component does not export. It never occurs: see [`Component`].
-fn absent() -> wasmtime::Error {
-    wasmtime::Error::msg("the component does not export this stage")
-}
-
 impl<S: AsRef<str>> Call for Generate<S> {
     type Output = String;
 
@@ -360,11 +351,10 @@ impl<S: AsRef<str>> Call for Generate<S> {
         self.cache.as_ref().len() + self.key.as_ref().len() + self.content.as_ref().map_or(0, Bytes::len)
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<String, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<String, StageFault> {
         blueprint.call(instance, blueprint.limits.output.min(MAX_IDENTITY), String::len, |functions, store| {
-            let identity = functions.identity.as_ref().ok_or_else(absent)?;
             let (cache, key) = (self.cache.as_ref().to_owned(), self.key.as_ref().to_owned());
-            Ok(identity.generate.call(store, (cache, key, self.content.clone()))?.0)
+            functions.generate.call(store, (cache, key, self.content.clone()))
         })
     }
 }
@@ -380,12 +370,11 @@ impl Call for Serialize {
         self.0.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Bytes, StageFault> {
         let takes_json = blueprint.code.exports.use_json.is_some() && self.0.len() <= MAX_FOR_JSON;
         let json = takes_json.then(|| to_marked_json(&self.0, Fidelity::Bytes)).flatten();
         let written = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
-            let serializer = functions.serializer.as_ref().ok_or_else(absent)?;
-            Ok(serializer.serialize.call(store, (json.map_or_else(|| self.0.clone(), Bytes::from),))?.0)
+            functions.serialize.call(store, (json.map_or_else(|| self.0.clone(), Bytes::from),))
         });
         blueprint.check_random(instance);
         written
@@ -403,14 +392,13 @@ impl Call for Deserialize {
         self.0.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
-        let (value, is_usable) = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
-            let serializer = functions.serializer.as_ref().ok_or_else(absent)?;
-            Ok(serializer.deserialize.call(store, (self.0.clone(),))?.0)
-        });
-        let is_json = |value: &Bytes| blueprint.code.exports.use_json.is_some() && is_marked_json(value);
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Bytes, StageFault> {
+        let value = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
+            functions.deserialize.call(store, (self.0.clone(),))
+        })?;
+        let is_json = blueprint.code.exports.use_json.is_some() && is_marked_json(&value);
         // Malformed JSON stays as it is, and is refused like any other bytes that are no CBOR.
-        (value.map(|value| if is_json(&value) { from_marked_json(&value).map_or(value, Bytes::from) } else { value }), is_usable)
+        Ok(if is_json { from_marked_json(&value).map_or(value, Bytes::from) } else { value })
     }
 }
 
@@ -425,12 +413,11 @@ impl Call for Compress {
         self.0.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Option<Bytes>, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Option<Bytes>, StageFault> {
         // The input is the output of a later call, which decompresses it.
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len().max(self.0.len()));
         let written = blueprint.call(instance, blueprint.limits.output, size, |functions, store| {
-            let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
-            match (compressor.compress.call(&mut *store, (self.0.clone(),))?.0, store.data().denied()) {
+            match (functions.compress.call(store, (self.0.clone(),))?, store.data().denied()) {
                 // The stage has given up for lack of memory, which is no decision to store the value as it is.
                 (Ok(None), Some(denial)) => Err(denial.into()),
                 (answer, _) => Ok(answer),
@@ -452,12 +439,10 @@ impl Call for Decompress {
         self.bytes.len()
     }
 
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
+    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> Result<Bytes, StageFault> {
         let max = blueprint.limits.output.min(self.max_size);
         let stated = if self.lifts_limit { largest_expansion(&self.bytes) } else { max };
-        blueprint.call(instance, max, Bytes::len, |functions, store| {
-            let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
-            Ok(compressor.decompress.call(store, (self.bytes.clone(), stated))?.0)
-        })
+        blueprint
+            .call(instance, max, Bytes::len, |functions, store| functions.decompress.call(store, (self.bytes.clone(), stated)))
     }
 }
