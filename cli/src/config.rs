@@ -38,11 +38,11 @@ struct Check {
     /// The configuration. By default the one of --config.
     file: Option<PathBuf>,
 
-    /// Checks just what `serve` loads: guests without a route are left out. If they have locks or caches, the file, --store or `BELLWETHER_STORE` has to name a store.
+    /// Checks just what `serve` loads: guests without a route are left out. If they have locks or caches, the file, --store or `BELLWETHER_STORE` has to name a store. A store that answers has to grant their locks.
     #[arg(long)]
     serve: bool,
 
-    /// Leaves out the builds of guests and the stages of tenants. What remains are the faults for which a reload refuses the whole file.
+    /// Leaves out the builds of guests, the stages of tenants, and the question to the store. What remains are the faults for which a reload refuses the whole file.
     #[arg(long, requires = "serve")]
     skip_builds: bool,
 }

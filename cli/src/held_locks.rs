@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::clock::millis;
-use bellwether::error::{Unavailable, UnavailableReason};
+use bellwether::error::{Error, Unavailable, UnavailableReason};
 use bellwether::lock::{BreakOutcome, Confirmation, HeldLock, Holder, HolderAccess, HolderInfo, LockType, Locks};
 use bellwether::store::Store;
 use clap::{Args, Subcommand, ValueEnum};
@@ -113,10 +113,16 @@ pub(crate) async fn locks(settings: &Settings, options: &Options) -> Result<u8, 
     }
 }
 
-/// Warns if the store refuses locks, because it may evict them. A store that cannot tell is no failure.
+/// The error that an acquire would get, if the store may evict locks.
+pub(crate) async fn refusal_of_locks(store: &dyn Store) -> Result<Option<Unavailable>, Error> {
+    let refusal = |policy| Unavailable { store: store.address().to_owned(), why: UnavailableReason::EvictsLocks(policy) };
+    Ok(store.eviction_of_locks().await?.map(refusal))
+}
+
+/// Warns of that error. A store that cannot tell is no failure.
 pub(crate) async fn warn_of_refusals(store: Arc<dyn Store>) {
-    if let Ok(Some(policy)) = store.eviction_of_locks().await {
-        output::warn(&Unavailable { store: store.address().to_owned(), why: UnavailableReason::EvictsLocks(policy) }.to_string());
+    if let Ok(Some(refusal)) = refusal_of_locks(&*store).await {
+        output::warn(&refusal.to_string());
     }
 }
 

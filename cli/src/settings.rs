@@ -207,6 +207,15 @@ impl Settings {
         self.runtime_of_locks(guest, |store| store.lazy(true)).await
     }
 
+    /// The store in which a server with this configuration would have its locks.
+    ///
+    /// # Errors
+    /// If its password cannot be read.
+    pub(crate) fn store_of_locks(&self, config: Config) -> Result<StoreBuilder, Failure> {
+        let config = self.with_addresses(config);
+        self.lock_store(Some(&config))?.map_or_else(|| self.store(Some(&config)), Ok)
+    }
+
     /// The stores that the options, the environment or a configuration name.
     pub(crate) fn named_stores(&self, config: Option<&Config>) -> NamedStores {
         let of_caches = self.store.is_some() || config.is_some_and(Config::has_store);

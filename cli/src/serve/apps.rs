@@ -200,6 +200,11 @@ impl<'a> Apps<'a> {
         store::check(named, self.guests.iter().map(|(name, guest)| (name, &*guest.plan)), &self.http, &self.listen)
     }
 
+    /// Whether a guest may use locks. That includes those which the admin API can add.
+    pub(super) fn may_use_locks(&self) -> bool {
+        store::may_use_locks(&self.guests) || self.plans.values().any(|plan| !plan.policy.grant.locks.is_empty())
+    }
+
     /// Applies the first plan, and waits for its builds. With `patience`, slow ones go on loading while others are served.
     async fn load(
         &mut self,

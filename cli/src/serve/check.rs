@@ -1,4 +1,4 @@
-//! `config check`: a start of `serve` that has no store and does not listen.
+//! `config check`: a start of `serve` that keeps its data in memory and does not listen.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,10 +8,10 @@ use bellwether::config::{ConfiguredGuest, HttpRoute};
 use bellwether::error::Error;
 use bellwether::runtime::{ComponentInfo, ComponentKind};
 
-use super::Options;
 use super::apps::Apps;
 use super::load::without_missing_directories;
 use super::plan::of_guest;
+use super::{Options, store};
 use crate::failure::Failure;
 use crate::output;
 use crate::settings::Settings;
@@ -36,6 +36,12 @@ pub(crate) async fn check_config(given: &Settings, file: &Path, is_for_serve: bo
             // The file may be checked on another machine than the one whose environment names the store.
             Err(why) if !is_for_serve => output::warn(&format!("`serve` would not start here: {why}")),
             checked => checked?,
+        }
+        if is_for_serve
+            && apps.may_use_locks()
+            && let Some(config) = settings.read_config()?
+        {
+            store::check_locks(given.store_of_locks(config)).await?;
         }
         apps.runtime().clone()
     } else {

@@ -60,3 +60,26 @@ fn lock_store_is_checked_without_a_server() {
     assert!(check("url = 'memory:'\nprefix = 'p:'").failed(78).contains("move it to `[store]`"));
     check("url = 'nonsense'").failed(78);
 }
+
+#[test]
+fn config_check_for_serve_finds_a_server_that_evicts_the_locks_of_its_guests() {
+    let (evicting, other, file) = (redis(), redis(), tempfile::NamedTempFile::new().unwrap());
+    evicting.command::<()>(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
+    evicting.command::<()>(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).unwrap();
+    let (store, plugin) = (evicting.url(), crate::shared::component("example-tickets"));
+    let check = |rights: &str, options: &[&str]| {
+        let route = "[[http.route]]\npath = '/a'\nguest = 'a'\nplugin = true";
+        let text = format!("version = 1\n[guests.a]\ncomponent = '{}'\n{rights} = ['*']\n{route}", plugin.display());
+        std::fs::write(&file, text).unwrap();
+        on(&store, &[&["config", "check", "--serve", file.path().to_str().unwrap()], options].concat())
+    };
+    let complaint = check("locks", &[]).failed(78);
+    assert!(["noeviction", "lock_store", "allow_lock_eviction"].iter().all(|it| complaint.contains(it)), "{complaint}");
+    check("caches", &[]).ok();
+    for options in [&["--allow-lock-eviction"][..], &["--lock-store", &other.url()], &["--skip-builds"]] {
+        check("locks", options).ok();
+    }
+    drop(evicting);
+    let unasked = check("locks", &[]);
+    assert!(unasked.status == 0 && unasked.stderr.contains("cannot tell whether the store grants locks"), "{}", unasked.stderr);
+}
