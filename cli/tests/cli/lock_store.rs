@@ -75,11 +75,15 @@ fn config_check_for_serve_finds_a_server_that_evicts_the_locks_of_its_guests() {
     };
     let complaint = check("locks", &[]).failed(78);
     assert!(["noeviction", "lock_store", "allow_lock_eviction"].iter().all(|it| complaint.contains(it)), "{complaint}");
-    check("caches", &[]).ok();
+    let passes_with_doubt = |rights, options: &[&str]| {
+        let ended = check(rights, options);
+        assert_eq!(ended.status, 0, "{ended:?}");
+        ended.stderr.contains("cannot tell whether the store grants locks")
+    };
+    assert!(!passes_with_doubt("caches", &[]));
     for options in [&["--allow-lock-eviction"][..], &["--lock-store", &other.url()], &["--skip-builds"]] {
-        check("locks", options).ok();
+        assert!(!passes_with_doubt("locks", options), "{options:?}");
     }
     drop(evicting);
-    let unasked = check("locks", &[]);
-    assert!(unasked.status == 0 && unasked.stderr.contains("cannot tell whether the store grants locks"), "{}", unasked.stderr);
+    assert!(passes_with_doubt("locks", &[]));
 }
