@@ -48,8 +48,8 @@ fn config_sample_has_valid_examples() {
 fn config_quorum_is_a_word_or_a_number() {
     let built =
         |quorum: &str| format!("{:?}", Config::parse(&format!("version = 1\n[lock]\nquorum = {quorum}")).unwrap().runtime);
-    for (written, meant) in [("\"off\"", "Off"), ("\"all\"", "All"), ("{ at-least = 2 }", "AtLeast(2)")] {
-        assert!(built(written).contains(&format!("quorum: Some({meant})")), "{}", built(written));
+    for (written, meant) in [("\"off\"", "quorum: Off"), ("\"all\"", "quorum: All"), ("{ at-least = 2 }", "quorum: AtLeast(2)")] {
+        assert!(built(written).contains(meant), "{}", built(written));
     }
     for wrong in ["\"none\"", "{ at-least = 0 }", "2"] {
         let text = refusal(&format!("version = 1\n[lock]\nquorum = {wrong}"));

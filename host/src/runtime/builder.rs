@@ -30,11 +30,10 @@ pub(crate) const INTERPRETER_POOL: u64 = 256 << 20;
 /// The setters can be called in any order: none of them undoes another. A value that is given twice replaces the first.
 ///
 /// It has no rights or limits for guests: each tenant gets those with its [`GuestPolicy`](super::GuestPolicy).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 #[must_use = "a builder does nothing until it is built"]
 pub struct RuntimeBuilder {
-    /// `None` is the memory store.
-    store: Option<StoreBuilder>,
+    pub(crate) store: StoreBuilder,
     /// Used in place of `store` if present.
     opened_store: Option<Arc<dyn Store>>,
     lock_store: Option<StoreChoice>,
@@ -42,7 +41,7 @@ pub struct RuntimeBuilder {
     holder: Holder,
     native_stages: Stages,
     pub(crate) stages: Vec<Stage>,
-    quorum: Option<Quorum>,
+    quorum: Quorum,
     lock_classes: Vec<(String, Arc<dyn LockClass>)>,
     /// The settings of all caches that a configuration gives. Stages that are used by default take precedence over these.
     pub(crate) configured_caches: CacheSettings,
@@ -54,10 +53,10 @@ pub struct RuntimeBuilder {
     pub(super) code_cache: CodeCache,
     pub(super) compile_limits: CompileLimits,
     registries: Registries,
-    guest_stack: Option<usize>,
+    guest_stack: usize,
     reserved_instances: u32,
     pooled_instances: Option<u32>,
-    interpreter_pool: Option<u64>,
+    interpreter_pool: u64,
     pub(super) unknown_imports: UnknownImports,
     #[cfg(feature = "http")]
     uses_proxies: bool,
@@ -65,7 +64,7 @@ pub struct RuntimeBuilder {
     trace_headers: Option<super::http::TraceHeaders>,
     #[cfg(feature = "http")]
     outgoing_http_layer: Option<super::http::PlatformLayer>,
-    refuses_sockets: bool,
+    allows_sockets: bool,
     tenants_in_metrics: usize,
 }
 
@@ -93,6 +92,43 @@ impl From<StoreBuilder> for StoreChoice {
     }
 }
 
+impl Default for RuntimeBuilder {
+    fn default() -> Self {
+        Self {
+            store: StoreBuilder::new("memory:"),
+            opened_store: None,
+            lock_store: None,
+            prefix: String::new(),
+            holder: Holder::default(),
+            native_stages: Stages::builtin(),
+            stages: Vec::new(),
+            quorum: Quorum::One,
+            lock_classes: Vec::new(),
+            configured_caches: CacheSettings::default(),
+            cache_defaults: CacheSettings::default(),
+            cache_settings: BTreeMap::new(),
+            near_limits: NearLimits::default(),
+            caches_in_metrics: Vec::new(),
+            code_cache: CodeCache::default(),
+            compile_limits: CompileLimits::default(),
+            registries: Registries::default(),
+            guest_stack: GUEST_STACK,
+            reserved_instances: 0,
+            pooled_instances: None,
+            interpreter_pool: INTERPRETER_POOL,
+            unknown_imports: UnknownImports::Refuse,
+            #[cfg(feature = "http")]
+            uses_proxies: false,
+            #[cfg(feature = "http")]
+            trace_headers: None,
+            #[cfg(feature = "http")]
+            outgoing_http_layer: None,
+            allows_sockets: true,
+            tenants_in_metrics: 0,
+        }
+    }
+}
+
 impl RuntimeBuilder {
     /// Sets the store: an [address](crate::store::address), or a [`StoreBuilder`] for time-outs, credentials and a lazy start.
     /// `memory:` by default.
@@ -106,8 +142,8 @@ impl RuntimeBuilder {
     /// ```
     pub fn store(self, store: impl Into<StoreChoice>) -> Self {
         match store.into() {
-            StoreChoice::Address(address) => Self { store: Some(or_memory(self.store).at(address)), opened_store: None, ..self },
-            StoreChoice::Builder(store) => Self { store: Some(*store), opened_store: None, ..self },
+            StoreChoice::Address(address) => Self { store: self.store.at(address), opened_store: None, ..self },
+            StoreChoice::Builder(store) => Self { store: *store, opened_store: None, ..self },
             StoreChoice::Opened(store) => Self { opened_store: Some(store), ..self },
         }
     }
@@ -150,7 +186,7 @@ impl RuntimeBuilder {
 
     /// Sets how many replicas in service have to hold each lock; see [`Locks::with_quorum`].
     pub fn quorum(mut self, quorum: Quorum) -> Self {
-        self.quorum = Some(quorum);
+        self.quorum = quorum;
         self
     }
 
@@ -208,7 +244,7 @@ impl RuntimeBuilder {
     /// Each 8 MiB let one more such call at a time run without page faults, up to 127 or the [pool](RuntimeBuilder::pooled_instances)'s
     /// size. Only the pages that were touched are kept. One runtime of a process has this pool at a time, and only from Linux 6.7 on.
     pub fn interpreter_pool(mut self, bytes: u64) -> Self {
-        self.interpreter_pool = Some(bytes);
+        self.interpreter_pool = bytes;
         self
     }
 
@@ -224,7 +260,7 @@ impl RuntimeBuilder {
     /// No limit of `memory` counts this stack, and the pool keeps the part that was used. C and Rust have a second stack in their own
     /// memory, whose size their linker sets.
     pub fn guest_stack(mut self, bytes: usize) -> Self {
-        self.guest_stack = Some(bytes);
+        self.guest_stack = bytes;
         self
     }
 
@@ -289,7 +325,7 @@ impl RuntimeBuilder {
     /// around the [layer](Self::outgoing_http_layer).
     #[cfg(feature = "http")]
     pub fn allow_sockets(mut self, allows: bool) -> Self {
-        self.refuses_sockets = !allows;
+        self.allows_sockets = allows;
         self
     }
 
@@ -379,16 +415,16 @@ impl RuntimeBuilder {
             .fold(self.configured_caches, |settings, (kind, name)| settings.stage(kind, StageChoice::Named(name)));
         let places =
             self.pooled_instances.unwrap_or(if self.reserved_instances > 0 { self.reserved_instances } else { POOLED_INSTANCES });
-        let pools = PoolSizes { places, interpreter_bytes: self.interpreter_pool.unwrap_or(INTERPRETER_POOL) };
+        let pools = PoolSizes { places, interpreter_bytes: self.interpreter_pool };
         let code = Code::new(
-            Target::guest(self.guest_stack.unwrap_or(GUEST_STACK), self.compile_limits.proposals())?,
+            Target::guest(self.guest_stack, self.compile_limits.proposals())?,
             &self.code_cache,
             self.compile_limits,
             pools,
             self.unknown_imports,
         )?;
         let store = match self.opened_store {
-            None => or_memory(self.store).open().await?,
+            None => self.store.open().await?,
             Some(store) => store,
         };
         let lock_store = match self.lock_store {
@@ -397,9 +433,8 @@ impl RuntimeBuilder {
             Some(StoreChoice::Builder(builder)) => builder.open().await?,
             Some(StoreChoice::Opened(store)) => store,
         };
-        let quorum = self.quorum.unwrap_or(Quorum::One);
         let mut locks =
-            Locks::new(Arc::clone(&lock_store)).with_prefix(prefix.clone()).with_quorum(quorum).with_holder(self.holder);
+            Locks::new(Arc::clone(&lock_store)).with_prefix(prefix.clone()).with_quorum(self.quorum).with_holder(self.holder);
         for (name, class) in self.lock_classes {
             locks = locks.with_class(&name, class)?;
         }
@@ -431,15 +466,11 @@ impl RuntimeBuilder {
                 loader,
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers, self.outgoing_http_layer)),
-                allows_sockets: !self.refuses_sockets,
+                allows_sockets: self.allows_sockets,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,
                 observers: std::sync::OnceLock::new(),
             }),
         })
     }
-}
-
-fn or_memory(store: Option<StoreBuilder>) -> StoreBuilder {
-    store.unwrap_or_else(|| StoreBuilder::new("memory:"))
 }
