@@ -1,7 +1,7 @@
 //! The Python module `_bellwether_codec`, which reads and writes the plain data in CBOR: `None`, `bool`, `int`, `float`, `str`,
 //! `bytes`, `list` and `dict`. It hands every other item to the SDK's codec in Python, which alone has the rules for those.
 //!
-//! Only [`python`] has unsafe code.
+//! Only the module `python` has unsafe code.
 
 #![cfg_attr(target_family = "wasm", no_std)]
 #![deny(unsafe_code)]
