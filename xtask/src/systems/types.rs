@@ -41,8 +41,8 @@ fn clippy<'a>(steps: &'a Steps, target: &str, selection: &[&str]) -> Result<Cmd<
     if cmd!(shell, "rustc --print host-tuple").read()? == target {
         return Ok(clippy);
     }
-    // Build scripts would need a C compiler for that system, although a check does not use what they build.
-    Ok(clippy.envs(["CC", "AR"].map(|tool| (format!("{tool}_{target}"), "true"))))
+    // Build scripts would need compilers of C and C++ for that system, although a check does not use what they build.
+    Ok(clippy.envs(["CC", "CXX", "AR"].map(|tool| (format!("{tool}_{target}"), "true"))))
 }
 
 fn workspace(steps: &Steps, target: &str) -> Result<()> {
