@@ -51,6 +51,9 @@ const MEASUREMENTS: &[Region] = &[
 | hand-off, p99 | {lock-handoff-8-p99:value} | {lock-handoff-8-rslock-p99:value} | {lock-handoff-8-redis-py-p99:value} |
 
 A hand-off takes {lock-fair-handoff-8:value} with a fair lock, and {lock-handoff-8:reference} with a bare `BLPOP`.
+
+**With two replicas,** acquiring and releasing a default lock takes {lock-replicated:value}. That is {lock-replicated} as long as with
+`quorum = \"off\"`, which waits for no replica. With 64 callers, it is {lock-replicated-64} as long.
 Acquiring and releasing a quorum lock takes {lock-quorum:value} in an idle cluster. That is {lock-quorum} as long as bare
 commands that ask the replicas. Those take {lock-quorum-raw} as long as commands to the primary alone.",
     ),
