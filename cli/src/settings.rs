@@ -149,8 +149,16 @@ impl Settings {
     pub(crate) async fn trial_runtime(&self, config: Option<Config>, stages: &Stages) -> Result<Runtime, Failure> {
         let config = config.map(|config| self.with_addresses(config));
         config.iter().try_for_each(Config::check_keys)?;
-        config.iter().try_for_each(Config::check_stores).map_err(|why| self.blame(stages, why))?;
+        config.iter().try_for_each(|config| self.check_stores(config))?;
         self.build(self.builder(config, stages)?.pooled_instances(0), stages).await
+    }
+
+    /// Checks the addresses and timeouts of a configuration's stores, without a connection.
+    ///
+    /// # Errors
+    /// For the first that is invalid.
+    pub(crate) fn check_stores(&self, config: &Config) -> Result<(), Failure> {
+        config.check_stores().map_err(|why| self.blame(&Stages::default(), why))
     }
 
     /// The runtime for a command that works only on caches, and the caches that its prefix and its `guest` mean. A command that `is_for_all`
@@ -207,13 +215,12 @@ impl Settings {
         self.runtime_of_locks(guest, |store| store.lazy(true)).await
     }
 
-    /// The store in which a server with this configuration would have its locks.
+    /// The store in which a server would have its locks. The configuration comes from [`Settings::with_addresses`].
     ///
     /// # Errors
     /// If its password cannot be read.
-    pub(crate) fn store_of_locks(&self, config: Config) -> Result<StoreBuilder, Failure> {
-        let config = self.with_addresses(config);
-        self.lock_store(Some(&config))?.map_or_else(|| self.store(Some(&config)), Ok)
+    pub(crate) fn store_of_locks(&self, config: &Config) -> Result<StoreBuilder, Failure> {
+        self.lock_store(Some(config))?.map_or_else(|| self.store(Some(config)), Ok)
     }
 
     /// The stores that the options, the environment or a configuration name.
@@ -418,7 +425,7 @@ impl Settings {
     }
 
     /// Applies `--store` and `--lock-store`.
-    fn with_addresses(&self, config: Config) -> Config {
+    pub(crate) fn with_addresses(&self, config: Config) -> Config {
         let has_password = |file: &Option<PathBuf>, variable| {
             file.is_some() || std::env::var_os(variable).is_some_and(|password| !password.is_empty())
         };

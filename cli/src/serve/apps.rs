@@ -130,7 +130,9 @@ impl<'a> Apps<'a> {
         if apps.guests.is_empty() && apps.admin.is_none() {
             output::note("the configuration has no `[[http.route]]`, so each request gets 404 until a reload adds one");
         }
-        store::warn_of_refused_locks(apps.runtime(), &apps.guests).await;
+        if apps.may_use_locks() {
+            store::warn_of_refused_locks(apps.runtime()).await;
+        }
         reload_metrics::start();
         Ok((apps, routes))
     }
@@ -202,7 +204,8 @@ impl<'a> Apps<'a> {
 
     /// Whether a guest may use locks. That includes those which the admin API can add.
     pub(super) fn may_use_locks(&self) -> bool {
-        store::may_use_locks(&self.guests) || self.plans.values().any(|plan| !plan.policy.grant.locks.is_empty())
+        let with_store = self.guests.values().filter(|guest| guest.slot.build().is_some_and(|build| build.may_use_store));
+        with_store.map(|guest| &*guest.plan).chain(self.plans.values()).any(|plan| !plan.policy.grant.locks.is_empty())
     }
 
     /// Applies the first plan, and waits for its builds. With `patience`, slow ones go on loading while others are served.

@@ -31,17 +31,18 @@ pub(crate) async fn check_config(given: &Settings, file: &Path, is_for_serve: bo
         return Box::pin(Apps::try_file(settings, config, &options, stores)).await;
     }
     let runtime = if is_for_serve || !routes.is_empty() {
+        // First the file's own addresses, because those of the options would hide their faults.
+        settings.check_stores(&config)?;
+        let config = if is_for_serve { given.with_addresses(config) } else { config };
+        let store_of_locks = is_for_serve.then(|| given.store_of_locks(&config));
         let apps = Box::pin(Apps::try_start(settings, config, &options)).await?;
         match apps.check_stores(stores) {
             // The file may be checked on another machine than the one whose environment names the store.
             Err(why) if !is_for_serve => output::warn(&format!("`serve` would not start here: {why}")),
             checked => checked?,
         }
-        if is_for_serve
-            && apps.may_use_locks()
-            && let Some(config) = settings.read_config()?
-        {
-            store::check_locks(given.store_of_locks(config)).await?;
+        if let Some(store) = store_of_locks.filter(|_| apps.may_use_locks()) {
+            store::check_locks(store).await?;
         }
         apps.runtime().clone()
     } else {

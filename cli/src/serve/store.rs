@@ -1,7 +1,6 @@
 //! A server has to be told its store. With a store in memory that nobody has asked for, each of its processes would have its own
 //! locks and entries. A store that refuses locks gets a warning at the start, and fails `config check --serve`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether::Runtime;
@@ -9,7 +8,6 @@ use bellwether::config::HttpConfig;
 use bellwether::store::StoreBuilder;
 use tokio::time::timeout;
 
-use super::guest::Guest;
 use super::listener::Address;
 use super::plan::{Plan, PlannedGuest};
 use crate::failure::{Failure, status};
@@ -20,31 +18,20 @@ use crate::settings::NamedStores;
 /// How long the start waits for the answer of the store. The warning follows later if the store is slow.
 const ANSWER_TIME: Duration = Duration::from_millis(200);
 
-/// How long a check waits for that answer. It may run on a machine that cannot reach the store.
-const CHECK_TIME: Duration = Duration::from_secs(3);
-
-/// Whether a guest has the right to some locks, and a build that can use it.
-pub(super) fn may_use_locks(guests: &BTreeMap<String, Guest>) -> bool {
-    let may_use_store = |guest: &Guest| guest.slot.build().is_some_and(|build| build.may_use_store);
-    guests.values().any(|guest| may_use_store(guest) && !guest.plan.policy.grant.locks.is_empty())
+/// Warns if the store refuses locks. The server starts anyway, because caches work.
+pub(super) async fn warn_of_refused_locks(runtime: &Runtime) {
+    let _ = timeout(ANSWER_TIME, tokio::spawn(warn_of_refusals(runtime.lock_store()))).await;
 }
 
-/// Warns if guests may use locks, and the store refuses them. The server starts anyway, because caches work.
-pub(super) async fn warn_of_refused_locks(runtime: &Runtime, guests: &BTreeMap<String, Guest>) {
-    if may_use_locks(guests) {
-        let _ = timeout(ANSWER_TIME, tokio::spawn(warn_of_refusals(runtime.lock_store()))).await;
-    }
-}
-
-/// Fails if this store says that it refuses locks. A store that cannot be asked is no fault of the configuration.
+/// Fails if this store says that it refuses locks. A store that cannot be asked within its own timeouts is no fault of the
+/// configuration, which may be checked on another machine.
 pub(super) async fn check_locks(store: Result<StoreBuilder, Failure>) -> Result<(), Failure> {
-    let answer = Box::pin(async { Ok::<_, Failure>(refusal_of_locks(&*store?.lazy(false).open().await?).await?) });
-    let why = match timeout(CHECK_TIME, answer).await {
-        Ok(Ok(refusal)) => return refusal.map_or(Ok(()), |why| Err(Failure::new(status::CONFIG, why.to_string()))),
-        Ok(Err(why)) => why.to_string(),
-        Err(_) => format!("it has not answered within {CHECK_TIME:?}"),
-    };
-    output::note(&format!("this check cannot tell whether the store grants locks: {why}"));
+    let answer = async { Ok::<_, Failure>(refusal_of_locks(&*store?.lazy(false).open().await?).await?) };
+    match Box::pin(answer).await {
+        Ok(Some(refusal)) => return Err(Failure::new(status::CONFIG, refusal.to_string())),
+        Ok(None) => {}
+        Err(why) => output::note(&format!("this check cannot tell whether the store grants locks: {why}")),
+    }
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! A store for locks alone.
 
-use crate::support::{bellwether, finish, has, on, redis, run};
+use crate::support::{bellwether, feed, finish, has, on, redis, run};
 
 #[test]
 fn lock_store_has_the_locks_of_guests_and_commands() {
@@ -84,6 +84,9 @@ fn config_check_for_serve_finds_a_server_that_evicts_the_locks_of_its_guests() {
     for options in [&["--allow-lock-eviction"][..], &["--lock-store", &other.url()], &["--skip-builds"]] {
         assert!(!passes_with_doubt("locks", options), "{options:?}");
     }
+    // A pipe can be read only once.
+    let piped = feed(&other.url(), &["config", "check", "--serve", "/dev/stdin"], &std::fs::read(&file).unwrap());
+    assert!(piped.status.success(), "{piped:?}");
     drop(evicting);
     assert!(passes_with_doubt("locks", &[]));
 }

@@ -86,17 +86,22 @@ fn serve_says_at_its_start_that_an_evicting_server_refuses_locks() {
     let redis = redis();
     redis.command::<()>(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
     redis.command::<()>(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
-    let plugin = component("example-tickets");
-    let mut child =
-        bellwether(&["serve", plugin.to_str().unwrap(), "--listen", "127.0.0.1:0", "--store", &redis.url()]).spawn().unwrap();
-    let (sender, lines) = std::sync::mpsc::channel();
-    let notes = BufReader::new(child.stderr.take().unwrap()).lines();
-    std::thread::spawn(move || notes.map_while(Result::ok).try_for_each(|line| sender.send(line)));
-    let is_warning = |line: &String| line.contains("locks are refused") && line.contains("allow_lock_eviction");
-    let warning = std::iter::from_fn(|| lines.recv_timeout(PATIENCE).ok()).find(is_warning);
-    child.kill().unwrap();
-    child.wait().unwrap();
-    assert!(warning.is_some());
+    let (plugin, folder) = (component("example-tickets"), tempfile::tempdir().unwrap());
+    let with_plan = folder.path().join("bellwether.toml");
+    let admin = "version = 1\n[admin]\nlisten = 'unix:admin.sock'\ndirectory = 'state'\n[plans.basic]\nlocks = ['*']";
+    std::fs::write(&with_plan, admin).unwrap();
+    for guests in [&[plugin.to_str().unwrap()][..], &["--config", with_plan.to_str().unwrap()]] {
+        let mut child =
+            bellwether(&[&["serve", "--listen", "127.0.0.1:0", "--store", &redis.url()], guests].concat()).spawn().unwrap();
+        let (sender, lines) = std::sync::mpsc::channel();
+        let notes = BufReader::new(child.stderr.take().unwrap()).lines();
+        std::thread::spawn(move || notes.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        let is_warning = |line: &String| line.contains("locks are refused") && line.contains("allow_lock_eviction");
+        let warning = std::iter::from_fn(|| lines.recv_timeout(PATIENCE).ok()).find(is_warning);
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(warning.is_some(), "{guests:?}");
+    }
 }
 
 /// The program, and the address that it listens on.
