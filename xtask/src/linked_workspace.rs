@@ -26,11 +26,15 @@ pub(crate) fn create(steps: &Steps, workspace: &Path, further: &[String], overri
     let members = table.get_mut("members").and_then(Value::as_array_mut).context("the workspace has no members")?;
     for member in members.iter_mut() {
         let path = member.as_str().context("a member is no text")?;
-        let directory = path.split('/').next().unwrap_or(path);
-        let link = workspace.join(MEMBERS).join(directory);
-        if !link.exists() {
-            let (shell, original) = (steps.shell(), root.join(directory));
-            cmd!(shell, "ln -s {original} {link}").quiet().run()?;
+        let top = path.split('/').next().unwrap_or(path);
+        // A packed crate lacks the members within its directory that are not published.
+        for directory in [top, path.trim_end_matches("/*")] {
+            let link = workspace.join(MEMBERS).join(directory);
+            if !link.exists() {
+                let (shell, original) = (steps.shell(), root.join(directory));
+                shell.create_dir(link.parent().unwrap_or(&link))?;
+                cmd!(shell, "ln -s {original} {link}").quiet().run()?;
+            }
         }
         *member = format!("{MEMBERS}/{path}").into();
     }
