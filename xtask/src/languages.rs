@@ -66,6 +66,8 @@ pub(crate) fn with_new_projects(steps: &Steps, work: impl FnOnce(&Path) -> Resul
     let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
     let _faster = faster.map(|(name, value)| shell.push_env(name, value));
     let _program = shell.push_env("BELLWETHER", &program);
+    // Other checks compile beside these, and would starve a guest with a low priority until its deadline.
+    let _priority = shell.push_env(test_programs::USUAL_PRIORITY, "1");
     // The tests have compiled Python's interpreter already.
     let (variable, code_cache) = test_programs::code_cache(steps);
     let _code_cache = shell.push_env(variable, code_cache);

@@ -19,7 +19,7 @@ use crate::python_tools::PythonTools;
 use crate::sdks::pytest;
 use crate::steps::{Steps, all};
 use crate::templates::{Language, PYTHON, RUST, TYPESCRIPT, sh};
-use crate::{components, conda, languages, system_packages, test_programs};
+use crate::{components, conda, languages, system_packages};
 
 const SHOP: &str = "tests/sidecar/shop";
 const PLATFORM: &str = "examples/platform";
@@ -87,7 +87,6 @@ fn with_tools(steps: &Steps, check: impl Fn(&Path, &Path) -> Result<()>) -> Resu
     })?;
     let (variable, built) = components::built_for_tests(steps);
     let _components = shell.push_env(variable, built);
-    let _priority = shell.push_env(test_programs::USUAL_PRIORITY, "1");
     languages::with_new_projects(steps, |program| check(program, &venv))
 }
 
