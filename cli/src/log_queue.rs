@@ -1,8 +1,9 @@
 //! Lines that wait for a thread to write them. If nobody reads a log, further lines are left out, and the program goes on.
 
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 
@@ -12,27 +13,47 @@ const MAX_BYTES: usize = 16 << 20;
 /// A line counts for at least this much. So the limit of lines, which tracing-appender has, is never reached.
 const LEAST_LINE: usize = 256;
 
+/// How long the program waits for a reader of the log, before it takes the log for unread.
+const PATIENCE: Duration = Duration::from_secs(1);
+
 /// Clones share the queue.
 #[derive(Clone)]
 pub(crate) struct LogQueue {
     lines: NonBlocking,
-    waiting: Arc<AtomicUsize>,
+    backlog: Arc<Backlog>,
+}
+
+#[derive(Default)]
+struct Backlog {
+    bytes: AtomicUsize,
+    /// Whether a wait for `emptied` has timed out.
+    is_unread: Mutex<bool>,
+    emptied: Condvar,
 }
 
 impl LogQueue {
     /// Dropping the guard writes what is left.
     pub(crate) fn start(thread: &str, stream: impl Write + Send + 'static) -> (Self, WorkerGuard) {
-        let waiting = Arc::<AtomicUsize>::default();
+        let backlog = Arc::<Backlog>::default();
         let builder = NonBlockingBuilder::default().thread_name(thread).buffered_lines_limit(MAX_BYTES / LEAST_LINE + 2);
-        let (lines, written) = builder.finish(Written { stream, waiting: Arc::clone(&waiting) });
-        (Self { lines, waiting }, written)
+        let (lines, written) = builder.finish(Written { stream, backlog: Arc::clone(&backlog) });
+        (Self { lines, backlog }, written)
     }
 
     pub(crate) fn push(&self, line: &[u8]) {
         let with_line = |waiting| (waiting < MAX_BYTES).then_some(waiting + line.len().max(LEAST_LINE));
-        if !line.is_empty() && self.waiting.try_update(Relaxed, Relaxed, with_line).is_ok() {
+        if !line.is_empty() && self.backlog.bytes.try_update(Relaxed, Relaxed, with_line).is_ok() {
             // Only a thread that has ended refuses lines.
             let _ = self.lines.clone().write_all(line);
+        }
+    }
+
+    /// Waits until the lines are written. A log that nobody reads delays the program only once.
+    pub(crate) fn wait_until_written(&self) {
+        let Backlog { bytes, is_unread, emptied } = &*self.backlog;
+        let is_due = |is_unread: &mut bool| !*is_unread && bytes.load(Relaxed) > 0;
+        if let Ok(Ok((mut is_unread, wait))) = is_unread.lock().map(|guard| emptied.wait_timeout_while(guard, PATIENCE, is_due)) {
+            *is_unread |= wait.timed_out();
         }
     }
 }
@@ -51,17 +72,56 @@ impl Write for LogQueue {
 /// The thread's end of a queue. It gets one whole line at a time.
 struct Written<W> {
     stream: W,
-    waiting: Arc<AtomicUsize>,
+    backlog: Arc<Backlog>,
 }
 
 impl<W: Write> Write for Written<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let written = self.stream.write_all(line);
-        self.waiting.fetch_sub(line.len().max(LEAST_LINE), Relaxed);
+        let size = line.len().max(LEAST_LINE);
+        if self.backlog.bytes.fetch_sub(size, Relaxed) == size {
+            // A waiter has the mutex between its check and its sleep.
+            drop(self.backlog.is_unread.lock());
+            self.backlog.emptied.notify_all();
+        }
         written.map(|()| line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         self.stream.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::thread;
+
+    use super::*;
+
+    /// More than a pipe takes, so that the thread has to wait for the reader.
+    const LONG_LINE: usize = 2 << 20;
+
+    #[test]
+    fn log_queue_waits_until_its_lines_are_written() -> io::Result<()> {
+        let (mut reader, writer) = io::pipe()?;
+        let (queue, _written) = LogQueue::start("test", writer);
+        queue.push(&vec![0; LONG_LINE]);
+        thread::spawn(move || reader.read_to_end(&mut Vec::new()));
+        queue.wait_until_written();
+        assert_eq!(queue.backlog.bytes.load(Relaxed), 0);
+        Ok(())
+    }
+
+    #[test]
+    fn log_queue_gives_up_waiting_for_an_unread_log() -> io::Result<()> {
+        let (reader, writer) = io::pipe()?;
+        let (queue, _written) = LogQueue::start("test", writer);
+        queue.push(&vec![0; LONG_LINE]);
+        // At a second each, these would outlast the test's timeout.
+        (0..100_000).for_each(|_| queue.wait_until_written());
+        assert_eq!(queue.backlog.bytes.load(Relaxed), LONG_LINE);
+        drop(reader);
+        Ok(())
     }
 }

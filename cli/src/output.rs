@@ -31,11 +31,15 @@ const MAX_COLUMN: usize = 100;
 /// The most characters of a message or a field in the log.
 const MAX_FIELD: usize = 16_000;
 
-/// Prints bytes to stdout unchanged.
+/// Prints bytes to stdout unchanged, after the notes that came before them.
 ///
 /// # Errors
 /// If stdout cannot be written to. A reader that has closed the pipe (`| head`) is no error.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
+    // A terminal shows both streams, and the thread for stderr can be late.
+    if let Some(stderr) = STDERR.get() {
+        stderr.wait_until_written();
+    }
     let mut stdout = io::stdout().lock();
     match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
         Err(why) if why.kind() != io::ErrorKind::BrokenPipe => Err(Failure::system("cannot write to standard output", &why)),
