@@ -3,15 +3,15 @@
 //! The state of a key is its *backlog*: the time until it has its full capacity again. Times are counted in *ticks*, of which a
 //! microsecond has as many as the rate's count. So one unit is a whole number of ticks at every rate, and nothing drifts.
 
-use std::fmt;
 use std::time::Duration;
 
 use crate::clock::{MAX_TIME, Millis};
 use crate::error::Invalid;
 
 /// How fast each key of a [`RateLimiter`](crate::cache::RateLimiter) gains units, and how many it can save.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[must_use]
+#[display("{} in {:?} with a capacity of {}", self.count, self.period, self.capacity)]
 pub struct Rate {
     count: u32,
     period: Duration,
@@ -86,12 +86,6 @@ impl Rate {
             });
         }
         Ok(rate)
-    }
-}
-
-impl fmt::Display for Rate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} in {:?} with a capacity of {}", self.count, self.period, self.capacity)
     }
 }
 

@@ -1,6 +1,5 @@
 //! A tenant's account: its quotas, its usage, and what has to end with it. Locks, caches, stages and guests all charge the same one.
 
-use std::fmt;
 use std::mem::DropGuard;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, fence};
@@ -39,7 +38,8 @@ pub(crate) use turns::Turns;
 const STALLED: Duration = Duration::from_millis(100);
 
 /// The account of one tenant. Two accounts are different tenants, even if their ids are equal.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Account({id:?})")]
 pub(crate) struct Account {
     id: Arc<str>,
     /// No other account of this process has it.
@@ -92,6 +92,8 @@ struct Counter {
 }
 
 /// The state of a quota that a tenant may lack. Work takes no lock while it does.
+#[derive(educe::Educe)]
+#[educe(Default(bound(false)))]
 struct Rule<T> {
     applies: AtomicBool,
     /// It stays while the quota is lifted, so that lifting a quota for a moment does not renew it.
@@ -111,12 +113,6 @@ impl<T> Rule<T> {
             (Some(quota), None) => *state = Some(new(quota)),
             (None, _) => {}
         }
-    }
-}
-
-impl<T> Default for Rule<T> {
-    fn default() -> Self {
-        Self { applies: AtomicBool::new(false), state: Mutex::new(None) }
     }
 }
 
@@ -407,12 +403,6 @@ impl Account {
 
     pub(crate) async fn cleaned_up(&self) {
         self.cleanup.wait().await;
-    }
-}
-
-impl fmt::Debug for Account {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Account").field("id", &self.id).finish_non_exhaustive()
     }
 }
 

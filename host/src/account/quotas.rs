@@ -5,14 +5,16 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use crate::error::Invalid;
+use crate::util::setters;
 
 /// What all calls of a tenant may use together: its programs, plugins, HTTP handlers, stages, and native locks and caches.
 ///
 /// Quotas count in each process separately, and a restart resets them. With three processes, a tenant has each quota three
 /// times. By default only [`TenantQuotas::requests_at_once`] is limited.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, educe::Educe)]
 #[must_use = "quotas do nothing until a policy has them"]
 #[non_exhaustive]
+#[educe(Default)]
 pub struct TenantQuotas {
     /// The bytes that it may write to caches: keys, and values as they are stored. Locks that it hands over count too.
     pub write_bytes: Option<Budget<u64>>,
@@ -30,6 +32,7 @@ pub struct TenantQuotas {
     /// How many programs, plugin calls and HTTP requests may run at once.
     pub calls: Option<usize>,
     /// How long a further call waits for its turn. 1 s by default.
+    #[educe(Default = Duration::from_secs(1))]
     pub wait: Duration,
 }
 
@@ -71,21 +74,6 @@ pub(crate) fn machine_cores() -> usize {
     *CORES
 }
 
-impl Default for TenantQuotas {
-    fn default() -> Self {
-        Self {
-            write_bytes: None,
-            requests: None,
-            requests_at_once: None,
-            processor_time: None,
-            cores: None,
-            memory: None,
-            calls: None,
-            wait: Duration::from_secs(1),
-        }
-    }
-}
-
 impl TenantQuotas {
     /// Sets how many bytes the tenant may write to caches in each period.
     pub fn write_bytes(self, amount: u64, period: Duration) -> Self {
@@ -97,37 +85,20 @@ impl TenantQuotas {
         Self { requests: Some(Budget { amount, period }), ..self }
     }
 
-    /// Sets how many cache requests of its guests the store gets at once.
-    pub fn requests_at_once(self, requests: usize) -> Self {
-        Self { requests_at_once: Some(requests), ..self }
+    setters! {
+        requests_at_once: usize => Some,
+        #[doc(alias = "CPU")]
+        cores: f64 => Some,
+        memory: u64 => Some,
+        #[doc(alias("concurrency", "permits"))]
+        calls: usize => Some,
+        wait: Duration,
     }
 
     /// Sets how much processor time it may use in each period.
     #[doc(alias = "CPU time")]
     pub fn processor_time(self, amount: Duration, period: Duration) -> Self {
         Self { processor_time: Some(Budget { amount, period }), ..self }
-    }
-
-    /// Sets how many cores it may keep busy.
-    #[doc(alias = "CPU")]
-    pub fn cores(self, cores: f64) -> Self {
-        Self { cores: Some(cores), ..self }
-    }
-
-    /// Sets the memory of all its instances together, in bytes.
-    pub fn memory(self, bytes: u64) -> Self {
-        Self { memory: Some(bytes), ..self }
-    }
-
-    /// Sets how many of its calls may run at once.
-    #[doc(alias("concurrency", "permits"))]
-    pub fn calls(self, calls: usize) -> Self {
-        Self { calls: Some(calls), ..self }
-    }
-
-    /// Sets how long a further call waits for its turn.
-    pub fn wait(self, wait: Duration) -> Self {
-        Self { wait, ..self }
     }
 
     /// [`TenantQuotas::requests_at_once`] or its default.

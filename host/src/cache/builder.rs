@@ -11,7 +11,9 @@ use crate::stage::StageChoice;
 ///
 /// Its methods are short for the most common [`CacheSettings`]. What is not set here is the platform's. The order of the calls does
 /// not matter; if one setting is given twice, the last value counts.
+#[derive(derive_more::Debug)]
 #[must_use = "a cache is opened by `open`"]
+#[debug("CacheBuilder(name: {name:?}, settings: {settings:?})")]
 pub struct CacheBuilder {
     caches: Caches,
     name: String,
@@ -31,6 +33,17 @@ impl Caches {
     pub fn cache(&self, name: &str) -> CacheBuilder {
         CacheBuilder { caches: self.clone(), name: name.to_owned(), settings: CacheSettings::default() }
     }
+}
+
+/// Passes each method on to that of [`CacheSettings`].
+macro_rules! settings {
+    ($($(#[$attribute:meta])* $name:ident: $value:ty,)+) => {$(
+        #[doc = concat!("Sets [`CacheSettings::", stringify!($name), "`].")]
+        $(#[$attribute])*
+        pub fn $name(self, $name: $value) -> Self {
+            Self { settings: self.settings.$name($name), ..self }
+        }
+    )+};
 }
 
 impl CacheBuilder {
@@ -56,81 +69,22 @@ impl CacheBuilder {
         Self { settings: settings.or(self.settings), ..self }
     }
 
-    /// Sets [`CacheSettings::expire`].
-    #[doc(alias = "TTL")]
-    pub fn expire(self, expire: impl Into<Option<Duration>>) -> Self {
-        Self { settings: self.settings.expire(expire), ..self }
-    }
-
-    /// Sets [`CacheSettings::herd`].
-    pub fn herd(self, herd: impl Into<Option<Herd>>) -> Self {
-        Self { settings: self.settings.herd(herd), ..self }
-    }
-
-    /// Sets [`CacheSettings::near`].
-    #[doc(alias = "client-side caching")]
-    pub fn near(self, near: bool) -> Self {
-        Self { settings: self.settings.near(near), ..self }
-    }
-
-    /// Sets [`CacheSettings::identity`].
-    pub fn identity(self, stage: impl Into<StageChoice>) -> Self {
-        Self { settings: self.settings.identity(stage), ..self }
-    }
-
-    /// Sets [`CacheSettings::serializer`].
-    pub fn serializer(self, stage: impl Into<StageChoice>) -> Self {
-        Self { settings: self.settings.serializer(stage), ..self }
-    }
-
-    /// Sets [`CacheSettings::compressor`].
-    pub fn compressor(self, stage: impl Into<StageChoice>) -> Self {
-        Self { settings: self.settings.compressor(stage), ..self }
-    }
-
-    /// Sets [`CacheSettings::reads_serializers`].
-    pub fn reads_serializers<S: Into<StageChoice>>(self, stages: impl IntoIterator<Item = S>) -> Self {
-        Self { settings: self.settings.reads_serializers(stages), ..self }
-    }
-
-    /// Sets [`CacheSettings::reads_compressors`].
-    pub fn reads_compressors<S: Into<StageChoice>>(self, stages: impl IntoIterator<Item = S>) -> Self {
-        Self { settings: self.settings.reads_compressors(stages), ..self }
-    }
-
-    /// Sets [`CacheSettings::envelope`].
-    pub fn envelope(self, envelope: EnvelopeChoice) -> Self {
-        Self { settings: self.settings.envelope(envelope), ..self }
-    }
-
-    /// Sets [`CacheSettings::expiry_jitter`].
-    pub fn expiry_jitter(self, percent: u8) -> Self {
-        Self { settings: self.settings.expiry_jitter(percent), ..self }
-    }
-
-    /// Sets [`CacheSettings::refresh_ahead`].
-    pub fn refresh_ahead(self, percent: u16) -> Self {
-        Self { settings: self.settings.refresh_ahead(percent), ..self }
-    }
-
-    /// Sets [`CacheSettings::stale_if_error`].
-    pub fn stale_if_error(self, time: impl Into<Option<Duration>>) -> Self {
-        Self { settings: self.settings.stale_if_error(time), ..self }
-    }
-
-    /// Sets [`CacheSettings::cache_failures`].
-    pub fn cache_failures(self, time: impl Into<Option<Duration>>) -> Self {
-        Self { settings: self.settings.cache_failures(time), ..self }
-    }
-
-    /// Sets [`CacheSettings::version`].
-    pub fn version(self, version: impl fmt::Display) -> Self {
-        Self { settings: self.settings.version(version), ..self }
-    }
-}
-
-impl fmt::Debug for CacheBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CacheBuilder").field("name", &self.name).field("settings", &self.settings).finish_non_exhaustive()
+    settings! {
+        #[doc(alias = "TTL")]
+        expire: impl Into<Option<Duration>>,
+        herd: impl Into<Option<Herd>>,
+        #[doc(alias = "client-side caching")]
+        near: bool,
+        identity: impl Into<StageChoice>,
+        serializer: impl Into<StageChoice>,
+        compressor: impl Into<StageChoice>,
+        envelope: EnvelopeChoice,
+        expiry_jitter: u8,
+        refresh_ahead: u16,
+        stale_if_error: impl Into<Option<Duration>>,
+        cache_failures: impl Into<Option<Duration>>,
+        version: impl fmt::Display,
+        reads_serializers: impl IntoIterator<Item = impl Into<StageChoice>>,
+        reads_compressors: impl IntoIterator<Item = impl Into<StageChoice>>,
     }
 }

@@ -3,6 +3,7 @@
 use super::Caches;
 use crate::error::{Error, Invalid};
 use crate::names::KeyPrefixes;
+use crate::util::setters;
 
 /// How another program stores the entries that a cache shares with it. The cache needs [`EnvelopeChoice::None`](super::EnvelopeChoice::None).
 ///
@@ -32,14 +33,9 @@ pub struct ForeignLayout {
 }
 
 impl ForeignLayout {
-    /// Sets the starts of the keys.
-    pub fn key_prefixes(self, key_prefixes: KeyPrefixes) -> Self {
-        Self { key_prefixes, ..self }
-    }
-
-    /// Sets whether payloads are compressed only sometimes.
-    pub fn optional_compression(self, optional_compression: bool) -> Self {
-        Self { optional_compression, ..self }
+    setters! {
+        key_prefixes: KeyPrefixes,
+        optional_compression: bool,
     }
 }
 

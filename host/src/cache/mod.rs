@@ -152,7 +152,8 @@ pub use crate::stage::StageChoice;
 pub use crate::store::Ttl;
 
 /// The caches of one store. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Caches({:?}, {prefix:?}, {stages:?}, tenant: {tenant:?}, defaults: {defaults:?}, settings: {settings:?})", store.free)]
 pub struct Caches {
     store: MeteredStore,
     prefix: Prefix,
@@ -529,19 +530,6 @@ impl Cache {
     fn add_size(&self, total: &mut usize, value: &Bytes) -> Result<(), Limit> {
         *total = total.saturating_add(value.len());
         check_size(limited::BATCH_BYTES, *total, self.inner.pipeline.limits.batch_bytes)
-    }
-}
-
-impl fmt::Debug for Caches {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Caches")
-            .field("store", &self.store.free)
-            .field("prefix", &self.prefix)
-            .field("stages", &self.stages)
-            .field("tenant", &self.tenant)
-            .field("defaults", &self.defaults)
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
     }
 }
 

@@ -55,18 +55,15 @@ impl Default for CacheLimits {
 /// At most 64 of a [`super::Caches`], over all its prefixes, and at most 32 of one tenant. A cache that is opened with several
 /// serializers or compressors counts once for each. A further cache takes the place of one that was not read for a minute, whose
 /// guest was dropped, or whose tenant has at least two places more than its own. Until there is one, it reads the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, educe::Educe)]
+#[educe(Default)]
 pub struct NearLimits {
     /// The total size of keys and values in bytes, with about 100 bytes more for each copy. Default: 64 MiB.
+    #[educe(Default = 64 << 20)]
     pub bytes: u64,
     /// How long a copy can be served, even if the store sends no notification. Default: 10 s.
+    #[educe(Default = Duration::from_secs(10))]
     pub age: Duration,
-}
-
-impl Default for NearLimits {
-    fn default() -> Self {
-        Self { bytes: 64 << 20, age: Duration::from_secs(10) }
-    }
 }
 
 /// Whether entries are stored with an envelope around the payload.

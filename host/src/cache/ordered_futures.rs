@@ -7,6 +7,8 @@ use futures_util::stream::{self, FuturesOrdered, StreamExt as _};
 
 /// Futures that begin when they are added, and whose results come in the order in which they were added. A `FuturesOrdered` alone
 /// polls nothing before its first result is awaited.
+#[derive(educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(super) struct OrderedFutures<F: Future> {
     running: FuturesOrdered<F>,
     done: VecDeque<F::Output>,
@@ -38,12 +40,6 @@ impl<F: Future> OrderedFutures<F> {
             Some(done) => Some(done),
             None => self.running.next().await,
         }
-    }
-}
-
-impl<F: Future> Default for OrderedFutures<F> {
-    fn default() -> Self {
-        Self { running: FuturesOrdered::new(), done: VecDeque::new() }
     }
 }
 

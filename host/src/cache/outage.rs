@@ -11,25 +11,17 @@ use crate::error::Error;
 
 /// What a cache does while its store is unavailable or an entry cannot be read, and how long readers wait for a refresh.
 /// [`CacheSettings`](super::CacheSettings) describe the parts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, educe::Educe)]
+#[educe(Default)]
 pub(crate) struct OutageRules {
+    #[educe(Default = true)]
     pub(crate) computes: bool,
+    #[educe(Default = true)]
     pub(crate) replaces_unreadable: bool,
     pub(crate) stale_copies: Duration,
     pub(crate) soft_timeout: Duration,
+    #[educe(Default = Duration::from_mins(5))]
     pub(crate) refresh_timeout: Duration,
-}
-
-impl Default for OutageRules {
-    fn default() -> Self {
-        Self {
-            computes: true,
-            replaces_unreadable: true,
-            stale_copies: Duration::ZERO,
-            soft_timeout: Duration::ZERO,
-            refresh_timeout: Duration::from_mins(5),
-        }
-    }
 }
 
 impl OutageRules {

@@ -10,6 +10,7 @@ use super::encryption::Keyring;
 use super::near::NearCaches;
 use super::{CacheLimits, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Rate, StageChoice, metrics};
 use crate::error::{Error, Invalid, StageKind};
+use crate::util::setters;
 
 /// The default of [`CacheSettings::update_timeout`].
 pub(crate) const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,8 +75,9 @@ pub struct CacheSettings {
 }
 
 /// A setting that a platform can [pin](CacheSettings::pin).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
 #[non_exhaustive]
+#[strum(serialize_all = "kebab-case")]
 pub enum Pinned {
     /// [`CacheSettings::herd`].
     Herd,
@@ -101,58 +103,95 @@ pub enum Pinned {
 }
 
 impl CacheSettings {
-    /// How long entries live that are set without an expiry of their own, from 1 ms to 100 years. `None`: until they are deleted.
-    ///
-    /// If this is left out, a computed value lives for 24 hours, and any other entry until it is deleted.
-    #[doc(alias = "TTL")]
-    pub fn expire(self, expire: impl Into<Option<Duration>>) -> Self {
-        Self { expire: Some(expire.into()), ..self }
-    }
-
-    /// The longest expiry of an entry. A longer one, or none, is shortened to this, and a shorter one stays. Callers and guests cannot
-    /// raise the platform's. `None`, the default: no limit. It does not apply to the keys of rate limiters.
-    ///
-    /// Herd protection keeps a stale value beyond its expiry, so [pin](Self::pin) that too if the time has to bound an entry's life.
-    #[doc(alias = "TTL")]
-    pub fn max_expire(self, most: impl Into<Option<Duration>>) -> Self {
-        Self { max_expire: Some(most.into()), ..self }
-    }
-
-    /// Serves a stale value for a while after its expiry, while one reader computes a fresh one. `None`, the default: no herd
-    /// protection.
-    pub fn herd(self, herd: impl Into<Option<Herd>>) -> Self {
-        Self { herd: Some(herd.into()), ..self }
-    }
-
-    /// Whether this process keeps copies of the values it reads. The store invalidates them, and [`NearLimits`] says how old they
-    /// can be. It has no effect if the store is in this process anyway. False by default.
-    pub fn near(self, near: bool) -> Self {
-        Self { near: Some(near), ..self }
-    }
-
-    /// The stage that derives an entry's name in the store from its key and content.
-    pub fn identity(self, stage: impl Into<StageChoice>) -> Self {
-        Self { identity: Some(stage.into()), ..self }
-    }
-
-    /// The stage that turns values into bytes.
-    pub fn serializer(self, stage: impl Into<StageChoice>) -> Self {
-        Self { serializer: Some(stage.into()), ..self }
-    }
-
-    /// The stage that compresses the bytes.
-    pub fn compressor(self, stage: impl Into<StageChoice>) -> Self {
-        Self { compressor: Some(stage.into()), ..self }
-    }
-
-    /// Stores values uncompressed if they have fewer bytes after the serializer. They take more memory in the store, and less time to
-    /// write and read. Every release reads such entries. With 0, the default, the compressor alone decides.
-    ///
-    /// A compressor that is not built in may do more than save memory. So a platform's size applies to it only if the settings for
-    /// the cache's name give both.
-    /// A cache without an envelope compresses every value, unless its [layout](ForeignLayout) makes that optional.
-    pub fn compress_from(self, bytes: usize) -> Self {
-        Self { compress_from: Some(bytes), ..self }
+    setters! {
+        /// How long entries live that are set without an expiry of their own, from 1 ms to 100 years. `None`: until they are deleted.
+        ///
+        /// If this is left out, a computed value lives for 24 hours, and any other entry until it is deleted.
+        #[doc(alias = "TTL")]
+        expire: impl Into<Option<Duration>> => Some,
+        /// The longest expiry of an entry. A longer one, or none, is shortened to this, and a shorter one stays. Callers and guests cannot
+        /// raise the platform's. `None`, the default: no limit. It does not apply to the keys of rate limiters.
+        ///
+        /// Herd protection keeps a stale value beyond its expiry, so [pin](Self::pin) that too if the time has to bound an entry's life.
+        #[doc(alias = "TTL")]
+        max_expire: impl Into<Option<Duration>> => Some,
+        /// Serves a stale value for a while after its expiry, while one reader computes a fresh one. `None`, the default: no herd
+        /// protection.
+        herd: impl Into<Option<Herd>> => Some,
+        /// Whether this process keeps copies of the values it reads. The store invalidates them, and [`NearLimits`] says how old they
+        /// can be. It has no effect if the store is in this process anyway. False by default.
+        near: bool => Some,
+        /// The stage that derives an entry's name in the store from its key and content.
+        identity: impl Into<StageChoice> => Some,
+        /// The stage that turns values into bytes.
+        serializer: impl Into<StageChoice> => Some,
+        /// The stage that compresses the bytes.
+        compressor: impl Into<StageChoice> => Some,
+        /// Stores values uncompressed if they have fewer bytes after the serializer. They take more memory in the store, and less time to
+        /// write and read. Every release reads such entries. With 0, the default, the compressor alone decides.
+        ///
+        /// A compressor that is not built in may do more than save memory. So a platform's size applies to it only if the settings for
+        /// the cache's name give both.
+        /// A cache without an envelope compresses every value, unless its [layout](ForeignLayout) makes that optional.
+        compress_from: usize => Some,
+        /// Whether entries are stored with an envelope around the payload.
+        envelope: EnvelopeChoice => Some,
+        /// Encrypts values and the texts of failures with these keys, after the compressor. The keys of entries, their tags and sizes stay
+        /// visible. `None`, the default: no encryption. Callers and guests can neither turn off nor replace the platform's keys.
+        ///
+        /// A bucket or a cache without an envelope cannot be opened with keys. `None` in the settings for its name exempts it.
+        #[cfg(feature = "encryption")]
+        encryption: impl Into<Option<Keyring>> => Some,
+        /// How eagerly readers compute a fresh value before the expiry, in percent. 100 suits most caches, and 0, the default, turns it
+        /// off. It needs herd protection, with which the other readers get the present value meanwhile.
+        ///
+        /// The probability rises as the expiry approaches, and with the time that the value takes to compute. 100 is the β = 1 of
+        /// A. Vattani, F. Chierichetti, K. Lowenstein: Optimal Probabilistic Cache Stampede Prevention, PVLDB 8 (8), 2015.
+        refresh_ahead: u16 => Some,
+        /// How long after its expiry a stale value can be returned in place of a computation's error, from 1 ms. The next attempt is
+        /// made after [`Herd::extend_timeout`]. Stale values are kept at least that long, and served while a fresh one is computed. It
+        /// needs herd protection. `None` by default.
+        stale_if_error: impl Into<Option<Duration>> => Some,
+        /// Whether values are computed while the store does not answer. Each process then computes a value once at a time, and does not
+        /// store it. If not, the caller gets the store's error at once. True by default.
+        ///
+        /// This applies to callers that wait for a value without a deadline: [`Cache::get_or_try_insert_with`], its counterpart in the
+        /// SDK for guests, and a [`Cache::lookup`] without a deadline.
+        compute_without_store: bool => Some,
+        /// Whether [`Cache::get_or_try_insert_with`] and its variants return the value of a missing entry while it is being stored. That saves
+        /// the caller a round trip. False by default.
+        ///
+        /// Later calls through the same [`Caches`] wait for the fill of their entry, but a `get` in another process can still miss.
+        /// Await [`Caches::wait_idle`] before the process exits, or other processes wait until the claim's lease ends.
+        ///
+        /// At most 1,024 values with 16 MiB are pending, and further callers wait for their fills. So do guests and the callers of
+        /// [`Vacancy::fill`](super::Vacancy::fill), because they get the store's answer.
+        fill_in_background: bool => Some,
+        /// Whether an entry that cannot be read is a miss for [`Cache::lookup`] and for callers with a computation, of which one
+        /// replaces it. If not, they get the error, as [`Cache::get`] always does. True by default. A counter is never replaced.
+        replace_unreadable: bool => Some,
+        /// How old a [copy in this process](Self::near) can be that is served while the store is unavailable, counted from when its
+        /// value was read. Zero by default, so that no copy is served beyond its normal age.
+        stale_copies: Duration => Some,
+        /// How long a caller of [`Cache::get_or_refresh_with`] waits for a fresh value before it gets the stale one. Zero by default.
+        soft_timeout: Duration => Some,
+        /// How long a computation of [`Cache::get_or_refresh_with`] can take. After that it is dropped, and another caller can compute
+        /// the value. 5 minutes by default.
+        refresh_timeout: Duration => Some,
+        /// How long a caller waits for another caller's computation, from 1 ms. It then computes the value itself, once for all callers
+        /// that wait in its process, and does not store it. `None`, the default: a computation that hangs blocks its entry everywhere.
+        ///
+        /// Choose a time above that of the slowest healthy computation. It applies to the same callers as
+        /// [`compute_without_store`](Self::compute_without_store).
+        max_wait: impl Into<Option<Duration>> => Some,
+        /// How long an [update](Cache::update) waits for its turn and begins new attempts. 10 seconds by default.
+        update_timeout: Duration => Some,
+        /// The rate of [rate limiters](Caches::rate_limiter) that are opened without one. Only a platform can give it.
+        rate: Rate => Some,
+        /// The largest sizes of keys, values and calls.
+        limits: CacheLimits => Some,
+        /// Gives the cache another program's layout. Only a platform can give it, and only to one cache by its name.
+        layout: ForeignLayout => Some,
     }
 
     /// The stage of a kind that is a value: one of the three above.
@@ -174,40 +213,10 @@ impl CacheSettings {
         Self { reads_compressors: Some(stages.into_iter().map(Into::into).collect()), ..self }
     }
 
-    /// Whether entries are stored with an envelope around the payload.
-    pub fn envelope(self, envelope: EnvelopeChoice) -> Self {
-        Self { envelope: Some(envelope), ..self }
-    }
-
-    /// Encrypts values and the texts of failures with these keys, after the compressor. The keys of entries, their tags and sizes stay
-    /// visible. `None`, the default: no encryption. Callers and guests can neither turn off nor replace the platform's keys.
-    ///
-    /// A bucket or a cache without an envelope cannot be opened with keys. `None` in the settings for its name exempts it.
-    #[cfg(feature = "encryption")]
-    pub fn encryption(self, keyring: impl Into<Option<Keyring>>) -> Self {
-        Self { encryption: Some(keyring.into()), ..self }
-    }
-
     /// Lets each entry expire early by a random part of its time to live, up to this many percent (0 to 99). So entries that were
     /// set together do not expire together. 0 by default.
     pub fn expiry_jitter(self, percent: u8) -> Self {
         Self { jitter: Some(percent), ..self }
-    }
-
-    /// How eagerly readers compute a fresh value before the expiry, in percent. 100 suits most caches, and 0, the default, turns it
-    /// off. It needs herd protection, with which the other readers get the present value meanwhile.
-    ///
-    /// The probability rises as the expiry approaches, and with the time that the value takes to compute. 100 is the β = 1 of
-    /// A. Vattani, F. Chierichetti, K. Lowenstein: Optimal Probabilistic Cache Stampede Prevention, PVLDB 8 (8), 2015.
-    pub fn refresh_ahead(self, percent: u16) -> Self {
-        Self { refresh_ahead: Some(percent), ..self }
-    }
-
-    /// How long after its expiry a stale value can be returned in place of a computation's error, from 1 ms. The next attempt is
-    /// made after [`Herd::extend_timeout`]. Stale values are kept at least that long, and served while a fresh one is computed. It
-    /// needs herd protection. `None` by default.
-    pub fn stale_if_error(self, time: impl Into<Option<Duration>>) -> Self {
-        Self { stale_if_error: Some(time.into()), ..self }
     }
 
     /// How long a failed computation is not repeated, from 1 ms. Meanwhile, other callers get the error's text, or the stale value
@@ -227,74 +236,6 @@ impl CacheSettings {
         Self { version: Some(version.to_string()), ..self }
     }
 
-    /// Whether values are computed while the store does not answer. Each process then computes a value once at a time, and does not
-    /// store it. If not, the caller gets the store's error at once. True by default.
-    ///
-    /// This applies to callers that wait for a value without a deadline: [`Cache::get_or_try_insert_with`], its counterpart in the
-    /// SDK for guests, and a [`Cache::lookup`] without a deadline.
-    pub fn compute_without_store(self, computes: bool) -> Self {
-        Self { compute_without_store: Some(computes), ..self }
-    }
-
-    /// Whether [`Cache::get_or_try_insert_with`] and its variants return the value of a missing entry while it is being stored. That saves
-    /// the caller a round trip. False by default.
-    ///
-    /// Later calls through the same [`Caches`] wait for the fill of their entry, but a `get` in another process can still miss.
-    /// Await [`Caches::wait_idle`] before the process exits, or other processes wait until the claim's lease ends.
-    ///
-    /// At most 1,024 values with 16 MiB are pending, and further callers wait for their fills. So do guests and the callers of
-    /// [`Vacancy::fill`](super::Vacancy::fill), because they get the store's answer.
-    pub fn fill_in_background(self, in_background: bool) -> Self {
-        Self { fill_in_background: Some(in_background), ..self }
-    }
-
-    /// Whether an entry that cannot be read is a miss for [`Cache::lookup`] and for callers with a computation, of which one
-    /// replaces it. If not, they get the error, as [`Cache::get`] always does. True by default. A counter is never replaced.
-    pub fn replace_unreadable(self, replaces: bool) -> Self {
-        Self { replace_unreadable: Some(replaces), ..self }
-    }
-
-    /// How old a [copy in this process](Self::near) can be that is served while the store is unavailable, counted from when its
-    /// value was read. Zero by default, so that no copy is served beyond its normal age.
-    pub fn stale_copies(self, age: Duration) -> Self {
-        Self { stale_copies: Some(age), ..self }
-    }
-
-    /// How long a caller of [`Cache::get_or_refresh_with`] waits for a fresh value before it gets the stale one. Zero by default.
-    pub fn soft_timeout(self, wait: Duration) -> Self {
-        Self { soft_timeout: Some(wait), ..self }
-    }
-
-    /// How long a computation of [`Cache::get_or_refresh_with`] can take. After that it is dropped, and another caller can compute
-    /// the value. 5 minutes by default.
-    pub fn refresh_timeout(self, most: Duration) -> Self {
-        Self { refresh_timeout: Some(most), ..self }
-    }
-
-    /// How long a caller waits for another caller's computation, from 1 ms. It then computes the value itself, once for all callers
-    /// that wait in its process, and does not store it. `None`, the default: a computation that hangs blocks its entry everywhere.
-    ///
-    /// Choose a time above that of the slowest healthy computation. It applies to the same callers as
-    /// [`compute_without_store`](Self::compute_without_store).
-    pub fn max_wait(self, most: impl Into<Option<Duration>>) -> Self {
-        Self { max_wait: Some(most.into()), ..self }
-    }
-
-    /// How long an [update](Cache::update) waits for its turn and begins new attempts. 10 seconds by default.
-    pub fn update_timeout(self, most: Duration) -> Self {
-        Self { update_timeout: Some(most), ..self }
-    }
-
-    /// The rate of [rate limiters](Caches::rate_limiter) that are opened without one. Only a platform can give it.
-    pub fn rate(self, rate: Rate) -> Self {
-        Self { rate: Some(rate), ..self }
-    }
-
-    /// The largest sizes of keys, values and calls.
-    pub fn limits(self, limits: CacheLimits) -> Self {
-        Self { limits: Some(limits), ..self }
-    }
-
     /// The settings that callers and guests cannot change when they open the cache: a different request is denied. Only a platform
     /// can give them. By default there are none.
     pub fn pin(self, pinned: impl IntoIterator<Item = Pinned>) -> Self {
@@ -302,11 +243,6 @@ impl CacheSettings {
         pins.sort_unstable_by_key(|pinned| *pinned as u8);
         pins.dedup();
         Self { pins: Some(pins), ..self }
-    }
-
-    /// Gives the cache another program's layout. Only a platform can give it, and only to one cache by its name.
-    pub fn layout(self, layout: ForeignLayout) -> Self {
-        Self { layout: Some(layout), ..self }
     }
 
     /// These settings, and those of `earlier` that they leave out.
@@ -391,18 +327,7 @@ impl Pinned {
 
     /// The setting's name in errors.
     pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Herd => "herd",
-            Self::Expire => "expire",
-            Self::Near => "near",
-            Self::Identity => "identity",
-            Self::Serializer => "serializer",
-            Self::Compressor => "compressor",
-            Self::ReadsSerializers => "reads-serializers",
-            Self::ReadsCompressors => "reads-compressors",
-            Self::Envelope => "envelope",
-            Self::Rate => "rate",
-        }
+        self.into()
     }
 }
 

@@ -16,7 +16,8 @@ use crate::error::{Error, Invalid};
 /// assert_eq!(digest, ComponentDigest::of(b""));
 /// # Ok::<_, bellwether::Error>(())
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, derive_more::Debug)]
+#[debug("ComponentDigest({self})")]
 pub struct ComponentDigest([u8; 32]);
 
 impl ComponentDigest {
@@ -63,12 +64,6 @@ impl FromStr for ComponentDigest {
 impl fmt::Display for ComponentDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for ComponentDigest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ComponentDigest({self})")
     }
 }
 

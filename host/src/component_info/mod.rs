@@ -54,12 +54,13 @@ pub enum ComponentKind {
 }
 
 /// The language that a component was written in, as far as the tools that built it say so.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 #[non_exhaustive]
 pub enum Language {
     /// Rust.
     Rust,
     /// C or C++.
+    #[display("C or C++")]
     C,
     /// Go.
     Go,
@@ -70,8 +71,9 @@ pub enum Language {
 }
 
 /// A right that a component may need to do its work. A component imports an interface even if it seldom uses it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, derive_more::Display)]
 #[non_exhaustive]
+#[display(rename_all = "lowercase")]
 pub enum Need {
     /// Locks.
     Locks,
@@ -261,30 +263,6 @@ impl fmt::Display for ComponentKind {
             Self::Plugin => "plugin",
             Self::Empty => "component without exports",
             Self::CoreModule => "core module",
-        })
-    }
-}
-
-impl fmt::Display for Language {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Rust => "Rust",
-            Self::C => "C or C++",
-            Self::Go => "Go",
-            Self::Python => "Python",
-            Self::JavaScript => "JavaScript",
-        })
-    }
-}
-
-impl fmt::Display for Need {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Locks => "locks",
-            Self::Caches => "caches",
-            Self::Files => "files",
-            Self::Network => "network",
-            Self::Http => "http",
         })
     }
 }

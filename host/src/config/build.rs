@@ -25,7 +25,7 @@ use crate::runtime::{
 };
 
 /// Why a well-formed configuration cannot be used.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(super) enum Refused {
     /// One field is wrong: its name and the problem.
     Field(&'static str, &'static str),
@@ -34,18 +34,13 @@ pub(super) enum Refused {
     /// Something is wrong in this table.
     Table(String, Box<Refused>),
     /// One of the values is invalid.
+    #[from]
     Error(Error),
 }
 
 impl Refused {
     pub(super) fn within(self, table: impl Into<String>) -> Self {
         Self::Table(table.into(), Box::new(self))
-    }
-}
-
-impl From<Error> for Refused {
-    fn from(error: Error) -> Self {
-        Self::Error(error)
     }
 }
 

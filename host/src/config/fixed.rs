@@ -1,7 +1,6 @@
 //! The settings that a running process cannot change, and how they differ between two versions of a file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use toml::{Table, Value};
 
@@ -9,7 +8,8 @@ use toml::{Table, Value};
 const RELOADED: [&str; 7] = ["version", "stage", "guest", "guests", "http", "admin", "plans"];
 
 /// The settings of a configuration that apply only when a process starts. Guests, routes and the builds of stages are not among them.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("{:?}", values.keys())] // The address of the store can have a password.
 pub struct FixedSettings {
     /// By their whole names, such as `store.url`.
     values: BTreeMap<String, Value>,
@@ -69,12 +69,5 @@ impl FixedSettings {
         for (name, is_shared) in &edited.stages {
             self.stages.entry(name.clone()).or_insert(*is_shared);
         }
-    }
-}
-
-/// Shows only names, because the address of the store can have a password.
-impl fmt::Debug for FixedSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.values.keys()).finish()
     }
 }

@@ -6,7 +6,8 @@ use super::file::GuestValue;
 use super::token;
 
 /// The setting `imports` of a guest.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("ImportsConfig({authority:?})")]
 pub struct ImportsConfig {
     /// `None` for a backend that is reached by TCP.
     pub socket: Option<PathBuf>,
@@ -41,12 +42,5 @@ impl ImportsConfig {
                 "is no address of a backend: write \"http://127.0.0.1:9000\" or \"unix:PATH\", without TLS, a user or a query",
             ),
         }
-    }
-}
-
-/// Shows no token.
-impl std::fmt::Debug for ImportsConfig {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ImportsConfig").field("authority", &self.authority).finish_non_exhaustive()
     }
 }

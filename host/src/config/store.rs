@@ -9,8 +9,10 @@ use crate::error::{Error, Invalid};
 use crate::store::{StoreBuilder, StoreOptions};
 
 /// A store, before its address and its passwords are read from the environment.
-#[derive(Debug)]
+#[derive(Debug, educe::Educe)]
+#[educe(Default)]
 pub(super) struct ConfiguredStore {
+    #[educe(Default = StoreBuilder::new("memory:"))]
     builder: StoreBuilder,
     /// The environment variable with the address, if the address is to come from there.
     url_env: Option<String>,
@@ -84,12 +86,6 @@ impl ConfiguredStore {
             store = store.at(address);
         }
         self.secrets.apply(store)
-    }
-}
-
-impl Default for ConfiguredStore {
-    fn default() -> Self {
-        Self { builder: StoreBuilder::new("memory:"), url_env: None, secrets: Secrets::default(), is_named: false }
     }
 }
 

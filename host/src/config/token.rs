@@ -10,7 +10,8 @@ use crate::error::{Error, Invalid};
 /// The tokens of which a client needs one. A secret can have several, each on a line, so that clients can move to a new one. A line that begins with `#` is a comment.
 ///
 /// Only their digests are kept and compared, so the time of a comparison says nothing about a token.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("BearerTokens(…)")]
 pub struct BearerTokens(#[doc(hidden)] pub Vec<[u8; 32]>);
 
 impl BearerTokens {
@@ -45,10 +46,4 @@ pub(super) fn lines(secret: &GuestValue, base: &Path) -> Result<Vec<String>, Str
         return Err(why.to_owned());
     }
     Ok(tokens.into_iter().map(str::to_owned).collect())
-}
-
-impl std::fmt::Debug for BearerTokens {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BearerTokens").finish_non_exhaustive()
-    }
 }

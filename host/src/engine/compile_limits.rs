@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::config::ExtraProposals;
+use crate::util::setters;
 
 /// The limits of the compiler for one component, and of the code that is kept of all.
 ///
@@ -13,22 +14,28 @@ use super::config::ExtraProposals;
 ///
 /// let limits = CompileLimits::default().time(Duration::from_secs(10)).memory(512 << 20);
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, educe::Educe)]
 #[non_exhaustive]
+#[educe(Default)]
 pub struct CompileLimits {
     /// The size of the component, in bytes. 64 MiB by default.
+    #[educe(Default = 64 << 20)]
     pub size: u64,
     /// The processor time of the compiler, on all cores together. 2 minutes by default: the first interpreter of Python takes
     /// some 20 s. Without a [process of its own](crate::runtime::compiler_process), or on Windows, this is elapsed time.
     /// A [shared interpreter](field@Self::share_interpreters) counts only for the component that brings it.
+    #[educe(Default = Duration::from_mins(2))]
     pub time: Duration,
     /// The memory of the compiler, in bytes. 4 GiB by default.
+    #[educe(Default = 4 << 30)]
     pub memory: u64,
     /// The size of the [code cache](super::CodeCache), in bytes. 512 MiB by default. Whenever code is added, that which was not used for the
     /// longest time is deleted until the rest fits. Components that were pulled from registries can take as much again.
+    #[educe(Default = 512 << 20)]
     pub cache_size: u64,
     /// Whether components with an equal interpreter, such as that of Python, share its code. True by default. The
     /// [`Component`](wasmtime::component::Component) then imports some of its own modules.
+    #[educe(Default = true)]
     pub share_interpreters: bool,
     /// Whether components can have the type `map<K, V>`. False by default, because wasmtime does not yet call it fit for untrusted code.
     pub maps: bool,
@@ -36,68 +43,15 @@ pub struct CompileLimits {
     pub wide_arithmetic: bool,
 }
 
-impl Default for CompileLimits {
-    fn default() -> Self {
-        Self {
-            size: 64 << 20,
-            time: Duration::from_mins(2),
-            memory: 4 << 30,
-            cache_size: 512 << 20,
-            share_interpreters: true,
-            maps: false,
-            wide_arithmetic: false,
-        }
-    }
-}
-
 impl CompileLimits {
-    /// Sets the largest size of a component, in bytes.
-    #[must_use]
-    pub fn size(mut self, size: u64) -> Self {
-        self.size = size;
-        self
-    }
-
-    /// Sets the processor time of the compiler.
-    #[must_use]
-    pub fn time(mut self, time: Duration) -> Self {
-        self.time = time;
-        self
-    }
-
-    /// Sets the memory of the compiler, in bytes.
-    #[must_use]
-    pub fn memory(mut self, memory: u64) -> Self {
-        self.memory = memory;
-        self
-    }
-
-    /// Sets the size of the code cache, in bytes.
-    #[must_use]
-    pub fn cache_size(mut self, size: u64) -> Self {
-        self.cache_size = size;
-        self
-    }
-
-    /// Sets whether components share the code of equal interpreters. If not, each is compiled whole.
-    #[must_use]
-    pub fn share_interpreters(mut self, share: bool) -> Self {
-        self.share_interpreters = share;
-        self
-    }
-
-    /// Sets whether components can have the type `map<K, V>`.
-    #[must_use]
-    pub fn maps(mut self, accept: bool) -> Self {
-        self.maps = accept;
-        self
-    }
-
-    /// Sets whether components can use the instructions for 128-bit integers.
-    #[must_use]
-    pub fn wide_arithmetic(mut self, accept: bool) -> Self {
-        self.wide_arithmetic = accept;
-        self
+    setters! {
+        size: u64,
+        time: Duration,
+        memory: u64,
+        cache_size: u64,
+        share_interpreters: bool,
+        maps: bool,
+        wide_arithmetic: bool,
     }
 
     pub(crate) fn proposals(&self) -> ExtraProposals {

@@ -20,15 +20,11 @@ pub(crate) trait Reusable {
 }
 
 /// Instances that wait, the earliest first. The owner locks this, and decides where those that it removes end.
+#[derive(educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(crate) struct IdleInstances<I> {
     instances: VecDeque<I>,
     is_closed: bool,
-}
-
-impl<I> Default for IdleInstances<I> {
-    fn default() -> Self {
-        Self { instances: VecDeque::new(), is_closed: false }
-    }
 }
 
 impl<I> IdleInstances<I> {

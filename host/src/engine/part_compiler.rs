@@ -14,7 +14,8 @@ use crate::component_info::ComponentDigest;
 use crate::error::Error;
 
 /// Clones share the parts. It has no limits: see [`super::compile_within`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("PartCompiler")]
 pub(crate) struct PartCompiler {
     pub(crate) target: Target,
     engine: Engine,
@@ -105,12 +106,6 @@ impl PartCompiler {
 
     fn load<T: MachineCode>(&self, wasm: &[u8], digest: ComponentDigest) -> wasmtime::Result<Part<T>> {
         Part::load(&self.engine, self.cache(), wasm, digest)
-    }
-}
-
-impl std::fmt::Debug for PartCompiler {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PartCompiler").finish_non_exhaustive()
     }
 }
 

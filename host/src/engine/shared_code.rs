@@ -10,7 +10,8 @@ use crate::util::lock;
 pub(super) type CodeDigest = [u8; 32];
 
 /// Compiled code `T` by the digest of its source, for as long as it is in use.
-#[derive(Debug)]
+#[derive(Debug, educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(crate) struct SharedCode<T>(Mutex<HashMap<ComponentDigest, Arc<CodeEntry<T>>>>);
 
 #[derive(Debug)]
@@ -67,12 +68,6 @@ impl<T> SharedCode<T> {
         }
         let new = || Arc::new(CodeEntry { compiling: Mutex::default(), code: Mutex::default() });
         Arc::clone(entries.entry(digest).or_insert_with(new))
-    }
-}
-
-impl<T> Default for SharedCode<T> {
-    fn default() -> Self {
-        Self(Mutex::default())
     }
 }
 

@@ -1,7 +1,5 @@
 //! Encrypts and decrypts the payloads of version 5.
 
-use std::fmt;
-
 use bytes::Bytes;
 #[cfg(feature = "encryption")]
 use chacha20poly1305::{AeadInOut as _, KeyInit as _, XChaCha20Poly1305};
@@ -15,7 +13,9 @@ pub(super) const AUTHENTICATOR: usize = 16;
 /// Names an encryption key without revealing it: the first 8 bytes of the SHA-256 of the text `bellwether key id` and the key.
 ///
 /// Nobody chooses an id, so a wrong key is never mistaken for the one that wrote an entry.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug)]
+#[display("{:016x}", u64::from_be_bytes(self.0))]
+#[debug("KeyId({self})")]
 pub struct KeyId(pub(crate) [u8; 8]);
 
 /// The id of the key that has encrypted an entry, from its first 60 bytes. `None` for a plain entry.
@@ -26,7 +26,8 @@ pub fn key_id(stored: &[u8]) -> Option<KeyId> {
 }
 
 /// XChaCha20-Poly1305 with one key.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{id:?}")]
 pub(crate) struct Cipher {
     pub(crate) id: KeyId,
     pub(crate) secret: [u8; 32],
@@ -70,24 +71,5 @@ impl Cipher {
 
     fn decrypt(&self, _: &[u8; NONCE], _: &[u8], _: &mut [u8], _: &[u8; AUTHENTICATOR]) -> bool {
         false
-    }
-}
-
-/// Shows only the id.
-impl fmt::Debug for Cipher {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.id.fmt(f)
-    }
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", u64::from_be_bytes(self.0))
-    }
-}
-
-impl fmt::Debug for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "KeyId({self})")
     }
 }

@@ -1,7 +1,6 @@
 //! Digests of what an entry was written for and by. A reader compares them with its own, and so never takes the value of another key, or
 //! bytes in another format, for what it asked for.
 
-use std::fmt;
 use std::num::NonZeroU64;
 
 use sha2::{Digest as _, Sha256};
@@ -9,7 +8,9 @@ use sha2::{Digest as _, Sha256};
 use super::{ENCRYPTED, MAGIC, WITH_DIGESTS, layout, tags};
 
 /// The first 64 bits of a SHA-256, never 0. Equal for equal things on all machines.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Display, derive_more::Debug)]
+#[display("{BUILD}{:016x}", self.0)]
+#[debug("Digest({:016x})", self.0)]
 pub struct Digest(NonZeroU64);
 
 /// The digests in an entry's envelope, as far as its writer knew any.
@@ -72,18 +73,6 @@ impl Digest {
         let digest = <[u8; 32]>::from(digest.finalize());
         let beginning = digest.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         Self(NonZeroU64::new(beginning).unwrap_or(NonZeroU64::MIN))
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{BUILD}{:016x}", self.0)
-    }
-}
-
-impl fmt::Debug for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Digest({:016x})", self.0)
     }
 }
 

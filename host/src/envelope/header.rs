@@ -1,13 +1,13 @@
 //! The fields at the start of an entry that can be read, and partly changed, without its payload. The Lua scripts use them too.
 
-use std::fmt;
 use std::num::NonZeroU64;
 
 use super::{CLAIMABLE_HEADER, MAGIC, PayloadKind, StageId, VERSION, layout, random};
 use crate::error::Error;
 
 /// Identifies a client that computes the value of an entry: 64 random bits, never 0.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Debug)]
+#[debug("Claim({:016x})", self.0)]
 pub struct Claim(NonZeroU64);
 
 /// What has happened to a stale value during its refresh. The mark replaces the second half of the claim in the entry, so a release
@@ -57,12 +57,6 @@ impl Claim {
 
     pub(super) fn of_number(number: u64) -> Option<Self> {
         NonZeroU64::new(number).map(Self)
-    }
-}
-
-impl fmt::Debug for Claim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Claim({:016x})", self.0)
     }
 }
 

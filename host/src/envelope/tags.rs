@@ -12,7 +12,6 @@
 //! | 0 | 8 | generation: random; 0: none, until the next entry with the tag is written |
 //! | 8 | 8 | the time of the last invalidation, in microseconds since 1970 by the clock of the server that has the key; 0: not recently |
 
-use std::fmt;
 use std::num::NonZeroU64;
 
 use super::{CLAIMABLE_HEADER, ENCRYPTED, EntryHeader, MAGIC, TAGGED, WITH_DIGESTS, layout, random};
@@ -20,7 +19,8 @@ use crate::error::Error;
 use crate::names::{MAX_TAG, MAX_TAGS};
 
 /// The generation of a tag: 64 random bits, never 0. Each invalidation ends one.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Debug)]
+#[debug("Generation({:016x})", self.0)]
 pub struct Generation(NonZeroU64);
 
 /// A tag of an entry.
@@ -153,10 +153,4 @@ pub(super) fn parse(mut bytes: &[u8]) -> Option<Vec<Tag>> {
         bytes = rest;
     }
     (!tags.is_empty()).then_some(tags)
-}
-
-impl fmt::Debug for Generation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Generation({:016x})", self.0)
-    }
 }

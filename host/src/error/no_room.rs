@@ -1,7 +1,5 @@
 //! The error of a process that is at a limit of its system.
 
-use std::fmt;
-
 use thiserror::Error as ThisError;
 
 /// The process has no room for an instance or for more code. There is room again when calls end, or when guests are dropped.
@@ -20,16 +18,20 @@ pub struct NoRoom {
 }
 
 /// Something that the system limits for each process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum SystemResource {
     /// Memory mappings.
+    #[display("memory mappings")]
     Mappings,
     /// Address space, of which each memory of an instance takes 4 GiB.
+    #[display("address space")]
     AddressSpace,
     /// File descriptors.
+    #[display("file descriptors")]
     Descriptors,
     /// Threads.
+    #[display("threads")]
     Threads,
 }
 
@@ -41,17 +43,6 @@ impl SystemResource {
             Self::Descriptors => "ulimit -n",
             Self::Threads => "ulimit -u",
         }
-    }
-}
-
-impl fmt::Display for SystemResource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Mappings => "memory mappings",
-            Self::AddressSpace => "address space",
-            Self::Descriptors => "file descriptors",
-            Self::Threads => "threads",
-        })
     }
 }
 

@@ -7,7 +7,8 @@ use thiserror::Error as ThisError;
 use super::{CborFault, SpentQuota, TenantClosed};
 
 /// The kinds of stages that a cache has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum StageKind {
     /// Names the entry.
     Identity,
@@ -15,16 +16,6 @@ pub enum StageKind {
     Serializer,
     /// Compresses bytes.
     Compressor,
-}
-
-impl std::fmt::Display for StageKind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Identity => "identity",
-            Self::Serializer => "serializer",
-            Self::Compressor => "compressor",
-        })
-    }
 }
 
 /// A stage that failed: which, on what, and why.

@@ -9,7 +9,6 @@
 //! All calls of a guest share one task, the [`CallExecutor`]. A task for each call would be most of the cost of a call: a thousand calls
 //! would mean a thousand tasks that wake one by one, whereas one task finds many calls answered each time it wakes.
 
-use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -212,7 +211,8 @@ struct ExecutorTask {
 }
 
 /// New futures for the task.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Inbox(new: {:?}, closed: {closed:?})", self.new.len())]
 struct Inbox {
     new: Vec<BoxFuture<'static, ()>>,
     waker: Option<Waker>,
@@ -326,12 +326,6 @@ impl Drop for InboxReceiver {
         let new = std::mem::take(&mut inbox.new);
         drop(inbox);
         drop(new);
-    }
-}
-
-impl fmt::Debug for Inbox {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inbox").field("new", &self.new.len()).field("closed", &self.closed).finish_non_exhaustive()
     }
 }
 

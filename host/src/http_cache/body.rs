@@ -2,7 +2,6 @@
 //! nobody waiting. The client gets each part at once.
 
 use std::error::Error as StdError;
-use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -16,6 +15,8 @@ use tokio::time::{Instant, timeout_at};
 pub type BoxError = Box<dyn StdError + Send + Sync>;
 
 /// The body of a response behind an HTTP cache: stored, or from the handler.
+#[derive(derive_more::Debug)]
+#[debug("HttpCacheBody")]
 pub struct HttpCacheBody<B> {
     source: Source<B>,
 }
@@ -165,16 +166,5 @@ impl<B: Body<Error: Into<BoxError>>> Body for HttpCacheBody<B> {
             Source::Handler(body) => body.size_hint(),
             Source::Copied(_, left) => left.map_or_else(SizeHint::default, SizeHint::with_exact),
         }
-    }
-}
-
-impl<B> fmt::Debug for HttpCacheBody<B> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let source = match &self.source {
-            Source::Stored(_) => "stored",
-            Source::Handler(_) => "from the handler",
-            Source::Copied(..) => "from the handler, and being stored",
-        };
-        f.debug_tuple("HttpCacheBody").field(&source).finish()
     }
 }

@@ -22,7 +22,6 @@
 //!
 //! The rules are pure functions of heads and the time, each in its file. `exchange` applies them to one request.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -81,7 +80,8 @@ pub struct HttpCacheLayer {
 ///
 /// A request that a stored response answers never reaches the service, and does not wait until the service is ready. The cache needs a tokio
 /// runtime; elsewhere, all requests go to the service.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("HttpCache({store:?})")]
 pub struct HttpCache<S> {
     store: Arc<ResponseStore>,
     service: S,
@@ -155,11 +155,5 @@ where
         let (cache, method) = (&self.store.cache, request.method.as_str());
         let span = tracing::debug_span!("http_cache", cache = cache.name(), method, tenant = cache.tenant());
         Box::pin(Exchange { store, handler, request, body }.run().instrument(span))
-    }
-}
-
-impl<S> fmt::Debug for HttpCache<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpCache").field("store", &self.store).finish_non_exhaustive()
     }
 }

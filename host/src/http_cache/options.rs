@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::util::setters;
+
 /// How an HTTP cache behaves, apart from what requests and responses say.
 ///
 /// ```
@@ -26,32 +28,20 @@ impl Default for HttpCacheOptions {
 }
 
 impl HttpCacheOptions {
-    /// The largest body that is stored, in bytes. A larger one is passed on while it arrives, and never kept whole in memory. Default: 4
-    /// MiB. [`CacheLimits::value_bytes`](crate::cache::CacheLimits::value_bytes) limits the whole entry.
-    pub fn max_body(self, bytes: usize) -> Self {
-        Self { max_body: bytes, ..self }
-    }
-
-    /// How long a request waits for the response to another one, before the handler answers it too; how long a body can take that is
-    /// stored; and how long the handler goes on with a shared or unsafe request whose client has left. Default: 30 s.
-    pub fn max_wait(self, wait: Duration) -> Self {
-        Self { max_wait: wait, ..self }
-    }
-
-    /// Whether this process keeps copies of the responses that it serves: see [`CacheSettings::near`](crate::cache::CacheSettings::near).
-    /// Default: false.
-    pub fn near(self, near: bool) -> Self {
-        Self { near, ..self }
-    }
-
-    /// Whether clients can have the handler asked although there is a fresh response, by `no-cache`, `max-age` or `min-fresh`. Browsers do so
-    /// when a page is reloaded. Default: true.
-    pub fn client_refresh(self, allowed: bool) -> Self {
-        Self { client_refresh: allowed, ..self }
-    }
-
-    /// Whether responses have the header `Cache-Status`. Default: true.
-    pub fn cache_status(self, shown: bool) -> Self {
-        Self { cache_status: shown, ..self }
+    setters! {
+        /// The largest body that is stored, in bytes. A larger one is passed on while it arrives, and never kept whole in memory. Default: 4
+        /// MiB. [`CacheLimits::value_bytes`](crate::cache::CacheLimits::value_bytes) limits the whole entry.
+        max_body: usize,
+        /// How long a request waits for the response to another one, before the handler answers it too; how long a body can take that is
+        /// stored; and how long the handler goes on with a shared or unsafe request whose client has left. Default: 30 s.
+        max_wait: Duration,
+        /// Whether this process keeps copies of the responses that it serves: see [`CacheSettings::near`](crate::cache::CacheSettings::near).
+        /// Default: false.
+        near: bool,
+        /// Whether clients can have the handler asked although there is a fresh response, by `no-cache`, `max-age` or `min-fresh`. Browsers do so
+        /// when a page is reloaded. Default: true.
+        client_refresh: bool,
+        /// Whether responses have the header `Cache-Status`. Default: true.
+        cache_status: bool,
     }
 }

@@ -25,7 +25,8 @@ pub(super) enum CacheStatus {
 }
 
 /// Why the handler was asked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
 pub(super) enum ForwardReason {
     /// The cache does not handle such requests.
     Bypass,
@@ -62,15 +63,7 @@ impl Display for CacheStatus {
             Self::Hit { ttl } => write!(f, "hit; ttl={ttl}"),
             Self::Missing => f.write_str("detail=only-if-cached"),
             Self::Forwarded { why, status, stored, detail } => {
-                f.write_str("fwd=")?;
-                f.write_str(match why {
-                    ForwardReason::Bypass => "bypass",
-                    ForwardReason::Method => "method",
-                    ForwardReason::UriMiss => "uri-miss",
-                    ForwardReason::VaryMiss => "vary-miss",
-                    ForwardReason::Request => "request",
-                    ForwardReason::Stale => "stale",
-                })?;
+                write!(f, "fwd={why}")?;
                 if let Some(status) = status {
                     write!(f, "; fwd-status={status}")?;
                 }

@@ -1,6 +1,5 @@
 //! Names a lock, sets how it behaves, and acquires it, in one expression.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -34,7 +33,8 @@ use crate::names::LockMode;
 /// # }
 /// ```
 #[must_use = "nothing is locked until `acquire`, `try_acquire` or `acquire_within` is awaited"]
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("LockHandle(name: {name:?}, options: {:?}, class: {class:?})", settings.options())]
 pub struct LockHandle<L = Lock> {
     locks: Locks,
     /// For error messages and `Debug`.
@@ -360,15 +360,5 @@ impl LockHandle {
 impl LockHandle<MultiLock> {
     fn lock(&self) -> Result<&MultiLock, Error> {
         self.opened.get_or_init(|| self.open()).as_ref().map_err(Error::clone)
-    }
-}
-
-impl<L> fmt::Debug for LockHandle<L> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LockHandle")
-            .field("name", &self.name)
-            .field("options", &self.settings.options())
-            .field("class", &self.class)
-            .finish_non_exhaustive()
     }
 }

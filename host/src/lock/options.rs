@@ -6,6 +6,7 @@ use super::wait_queue::PLACES;
 use crate::clock::Millis;
 use crate::error::Invalid;
 use crate::store::{Demand, Quorum};
+use crate::util::setters;
 
 /// How a lock is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -29,14 +30,18 @@ pub enum Kind {
 /// let nightly = LockOptions::default().lease(Duration::from_secs(5)).retry(Duration::from_millis(50));
 /// let until_released = LockOptions::default().no_lease();
 /// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, educe::Educe)]
 #[must_use = "options do nothing until a lock is opened with them"]
+#[educe(Default)]
 pub struct LockOptions {
     /// How the lock is kept.
+    #[educe(Default = Kind::Simple)]
     pub kind: Kind,
     /// How long the lock stays held if its holder dies, at least 1 ms; `None` until it is released.
+    #[educe(Default = Some(Duration::from_secs(30)))]
     pub lease: Option<Duration>,
     /// Whether the lease is renewed for as long as the guard lives. Needs a lease.
+    #[educe(Default = true)]
     pub renew: bool,
     /// Whether waiters are served in the order in which they came, over all processes. If not, a process may hand the lock on
     /// among its own waiters, a few times in a row while others wait, which is faster.
@@ -49,56 +54,23 @@ pub struct LockOptions {
     /// program. At least 1 ms, and less than the lease; more than 2 s counts as 2 s. All waiters of one process share these
     /// attempts. A waiter whose process is stopped or loses its connection keeps its place in the queue for three such pauses and
     /// half a second, and for at least 3 s.
+    #[educe(Default = Duration::from_millis(200))]
     pub retry: Duration,
 }
 
-impl Default for LockOptions {
-    fn default() -> Self {
-        Self {
-            kind: Kind::Simple,
-            lease: Some(Duration::from_secs(30)),
-            renew: true,
-            fair: false,
-            retry: Duration::from_millis(200),
-        }
-    }
-}
-
 impl LockOptions {
-    /// Sets how the lock is kept.
-    pub fn kind(mut self, kind: Kind) -> Self {
-        self.kind = kind;
-        self
-    }
-
-    /// Sets how long the lock stays held if its holder dies, at least 1 ms.
-    #[doc(alias = "TTL")]
-    pub fn lease(mut self, lease: Duration) -> Self {
-        self.lease = Some(lease);
-        self
+    setters! {
+        kind: Kind,
+        #[doc(alias = "TTL")]
+        lease: Duration => Some,
+        renew: bool,
+        fair: bool,
+        retry: Duration,
     }
 
     /// Keeps the lock until it is released, even if its holder dies. So nothing is renewed.
     pub fn no_lease(mut self) -> Self {
         (self.lease, self.renew) = (None, false);
-        self
-    }
-
-    /// Sets whether the lease is renewed for as long as the guard lives.
-    pub fn renew(mut self, renew: bool) -> Self {
-        self.renew = renew;
-        self
-    }
-
-    /// Sets whether waiters are served in the order in which they came.
-    pub fn fair(mut self, fair: bool) -> Self {
-        self.fair = fair;
-        self
-    }
-
-    /// Sets the longest pause between two attempts while waiting: at least 1 ms, and less than the lease.
-    pub fn retry(mut self, retry: Duration) -> Self {
-        self.retry = retry;
         self
     }
 }

@@ -1,6 +1,5 @@
 //! Explains what an acquire waits for.
 
-use std::fmt;
 use std::mem::DropGuard;
 use std::sync::Mutex;
 
@@ -8,25 +7,18 @@ use crate::error::Error;
 use crate::util::lock;
 
 /// What an acquire that is under way waits for.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum WaitReason {
     /// Others hold the lock, or wait in front of this one. [`Locks::inspect`](super::Locks::inspect) lists the holders.
+    #[display("others hold it")]
     Others,
     /// The store has not answered yet.
+    #[display("the store has not answered yet")]
     Silence,
     /// The store cannot give the lock at the moment, for this reason. The acquire retries.
+    #[display("{_0}")]
     Store(Error),
-}
-
-impl fmt::Display for WaitReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Others => f.write_str("others hold it"),
-            Self::Silence => f.write_str("the store has not answered yet"),
-            Self::Store(error) => write!(f, "{error}"),
-        }
-    }
 }
 
 /// The error that an acquire retries after and that its queue does not know of.

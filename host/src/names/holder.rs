@@ -1,6 +1,5 @@
 //! Labels of lock holders, for display.
 
-use std::fmt;
 use std::process;
 use std::sync::{Arc, LazyLock};
 
@@ -14,7 +13,8 @@ const MAX_HOLDER: usize = 64;
 
 /// The visible label of a process that holds locks. The token itself stays secret. By default the label is `<hostname>:<pid>`, or only the
 /// pid if the host's name is unknown.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{_0}")]
 pub struct Holder(Arc<str>);
 
 impl Holder {
@@ -41,12 +41,6 @@ impl Default for Holder {
     fn default() -> Self {
         static THIS: LazyLock<Holder> = LazyLock::new(|| Holder(named(&gethostname().to_string_lossy(), process::id()).into()));
         THIS.clone()
-    }
-}
-
-impl fmt::Display for Holder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

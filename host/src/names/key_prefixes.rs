@@ -1,13 +1,13 @@
 //! The keys that a cache shares with another program.
 
-use std::fmt;
 use std::sync::Arc;
 
 use super::{CACHES, COMPANION, check_name, is_tag};
 use crate::error::{Error, Invalid};
 
 /// The starts of the keys that a cache shares with another program, after the platform's [`Prefix`](super::Prefix). Cheap to clone.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, derive_more::Display)]
+#[display("{:?}", self.0)]
 pub struct KeyPrefixes(Arc<[String]>);
 
 impl KeyPrefixes {
@@ -64,12 +64,6 @@ impl KeyPrefixes {
 fn reserved(key: &str) -> Option<&'static str> {
     let marks = [(key.starts_with(CACHES), CACHES), (key.contains(COMPANION), COMPANION), (is_tag(key), "{}")];
     marks.into_iter().find_map(|(has, mark)| has.then_some(mark))
-}
-
-impl fmt::Display for KeyPrefixes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
-    }
 }
 
 #[cfg(test)]

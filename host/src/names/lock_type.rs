@@ -1,16 +1,18 @@
 //! The types of locks, and how holders use them.
 
-use std::fmt;
 use std::num::NonZeroU32;
 
 /// The type of a lock. Only one type holds a name at a time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, derive_more::Display)]
 pub enum LockType {
     /// A plain lock, with one holder.
+    #[display("lock")]
     Plain,
     /// A read-write lock.
+    #[display("read-write lock")]
     ReadWrite,
     /// A semaphore.
+    #[display("semaphore")]
     Semaphore,
 }
 
@@ -44,17 +46,6 @@ impl LockType {
             Self::ReadWrite => LockMode::Writer,
             Self::Semaphore => LockMode::Permit { of: NonZeroU32::MIN },
         }
-    }
-}
-
-impl fmt::Display for LockType {
-    /// The type for people, for example `read-write lock`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Plain => "lock",
-            Self::ReadWrite => "read-write lock",
-            Self::Semaphore => "semaphore",
-        })
     }
 }
 

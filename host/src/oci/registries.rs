@@ -1,12 +1,13 @@
 //! The registries that a platform lists, and their credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use super::reference::{Host, Reference};
 use crate::error::{Error, Invalid, RegistryFault};
+use crate::util::setters;
 
 type Logins = Arc<dyn Fn(&str) -> io::Result<Option<Login>> + Send + Sync>;
 pub(super) type Progress = Box<dyn FnMut(u64) + Send>;
@@ -16,31 +17,21 @@ type Observer = Arc<dyn Fn(&Reference, u64) -> Progress + Send + Sync>;
 ///
 /// A download has the [size limit](field@crate::runtime::CompileLimits::size) of the compiler, and is kept in the
 /// [code cache](crate::runtime::CodeCache).
-#[derive(Clone)]
+#[derive(Clone, educe::Educe, derive_more::Debug)]
 #[must_use = "settings do nothing until a runtime gets them"]
+#[educe(Default)]
 pub struct Registries {
     listed: BTreeMap<Host, Registry>,
     /// Those that the components of a configuration name.
     named: BTreeSet<Host>,
-    allows_any: bool,
+    allow_unlisted: bool,
+    #[educe(Default = Duration::from_mins(2))]
     pub(super) transfer_time: Duration,
-    uses_proxies: bool,
+    proxies_from_env: bool,
+    #[debug(skip)]
     logins: Option<Logins>,
+    #[debug(skip)]
     observer: Option<Observer>,
-}
-
-impl Default for Registries {
-    fn default() -> Self {
-        Self {
-            listed: BTreeMap::new(),
-            named: BTreeSet::new(),
-            allows_any: false,
-            transfer_time: Duration::from_mins(2),
-            uses_proxies: false,
-            logins: None,
-            observer: None,
-        }
-    }
 }
 
 impl Registries {
@@ -50,21 +41,15 @@ impl Registries {
         self
     }
 
-    /// Sets whether registries that are not listed may be contacted too. This is for programs
-    /// whose own user writes the references. Never set it for the references of tenants.
-    pub fn allow_unlisted(self, allows_any: bool) -> Self {
-        Self { allows_any, ..self }
-    }
-
-    /// Sets how long one pull or push can take. 2 minutes by default.
-    pub fn transfer_time(self, transfer_time: Duration) -> Self {
-        Self { transfer_time, ..self }
-    }
-
-    /// Sets whether transfers use the proxies that `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` name, except to
-    /// loopback. By default they do not.
-    pub fn proxies_from_env(self, uses_proxies: bool) -> Self {
-        Self { uses_proxies, ..self }
+    setters! {
+        /// Sets whether registries that are not listed may be contacted too. This is for programs
+        /// whose own user writes the references. Never set it for the references of tenants.
+        allow_unlisted: bool,
+        /// Sets how long one pull or push can take. 2 minutes by default.
+        transfer_time: Duration,
+        /// Sets whether transfers use the proxies that `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` name, except to
+        /// loopback. By default they do not.
+        proxies_from_env: bool,
     }
 
     /// Sets the source of credentials for registries without a [login](Registry::login) of their own. It gets the registry's host
@@ -98,28 +83,16 @@ impl Registries {
         let host = &reference.host;
         let mut registry = match self.listed.get(host) {
             Some(registry) => registry.clone(),
-            None if self.allows_any || self.named.contains(host) => Registry::at(host.clone()),
+            None if self.allow_unlisted || self.named.contains(host) => Registry::at(host.clone()),
             None => return Err(RegistryFault::NotListed(host.as_str().to_owned())),
         };
         registry.logins = registry.logins.or_else(|| self.logins.clone());
-        registry.uses_proxies = self.uses_proxies && !host.is_loopback();
+        registry.uses_proxies = self.proxies_from_env && !host.is_loopback();
         Ok(registry)
     }
 
     pub(super) fn progress(&self, reference: &Reference, size: u64) -> Option<Progress> {
         self.observer.as_ref().map(|begin| begin(reference, size))
-    }
-}
-
-impl fmt::Debug for Registries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { listed, named, allows_any, transfer_time, .. } = self;
-        f.debug_struct("Registries")
-            .field("listed", &listed.values())
-            .field("named", named)
-            .field("allow_unlisted", allows_any)
-            .field("transfer_time", transfer_time)
-            .finish_non_exhaustive()
     }
 }
 
@@ -131,8 +104,9 @@ impl fmt::Debug for Registries {
 /// let registry = Registry::new("ghcr.io")?.login(Login::new("shop", "token"));
 /// # Ok::<_, bellwether::Error>(())
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use = "a registry is not contacted until `Registries` list it"]
+#[debug("Registry(host: {:?}, plain_http: {plain_http:?})", host.as_str())]
 pub struct Registry {
     host: Host,
     pub(super) plain_http: Option<bool>,
@@ -183,16 +157,10 @@ impl Registry {
     }
 }
 
-impl fmt::Debug for Registry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { host, plain_http, .. } = self;
-        f.debug_struct("Registry").field("host", &host.as_str()).field("plain_http", plain_http).finish_non_exhaustive()
-    }
-}
-
 /// A user of a registry, with a password or an access token. The default is empty, for a login that has only one of the
 /// other tokens.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, derive_more::Debug)]
+#[debug("Login({user:?})")]
 pub struct Login {
     pub(super) user: String,
     pub(super) password: String,
@@ -206,26 +174,15 @@ impl Login {
         Self { user: user.into(), password: password.into(), ..Self::default() }
     }
 
-    /// Sets a refresh token of OAuth 2, which the registry's host for tokens gets in place of the password.
-    #[must_use]
-    pub fn identity_token(self, token: impl Into<String>) -> Self {
-        Self { identity_token: token.into(), ..self }
-    }
-
-    /// Sets a bearer token that the registry itself accepts. Its host for tokens is then not asked.
-    #[must_use]
-    pub fn registry_token(self, token: impl Into<String>) -> Self {
-        Self { registry_token: token.into(), ..self }
+    setters! {
+        /// Sets a refresh token of OAuth 2, which the registry's host for tokens gets in place of the password.
+        identity_token: impl Into<String>,
+        /// Sets a bearer token that the registry itself accepts. Its host for tokens is then not asked.
+        registry_token: impl Into<String>,
     }
 
     pub(super) fn has_password(&self) -> bool {
         !(self.user.is_empty() && self.password.is_empty())
-    }
-}
-
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
     }
 }
 

@@ -20,6 +20,7 @@ use crate::names::{Holder, Prefix};
 use crate::oci::Registries;
 use crate::stage::Stages;
 use crate::store::{Store, StoreBuilder};
+use crate::util::setters;
 
 /// The size of the pool by default. It takes 4 % of the mappings that Linux gives a process.
 const POOLED_INSTANCES: u32 = 128;
@@ -30,17 +31,21 @@ pub(crate) const INTERPRETER_POOL: u64 = 256 << 20;
 /// The setters can be called in any order: none of them undoes another. A value that is given twice replaces the first.
 ///
 /// It has no rights or limits for guests: each tenant gets those with its [`GuestPolicy`](super::GuestPolicy).
-#[derive(Debug)]
+#[derive(Debug, educe::Educe)]
 #[must_use = "a builder does nothing until it is built"]
+#[educe(Default)]
 pub struct RuntimeBuilder {
+    #[educe(Default = StoreBuilder::new("memory:"))]
     pub(crate) store: StoreBuilder,
     /// Used in place of `store` if present.
     opened_store: Option<Arc<dyn Store>>,
     lock_store: Option<StoreChoice>,
     pub(crate) prefix: String,
     holder: Holder,
+    #[educe(Default = Stages::builtin())]
     native_stages: Stages,
     pub(crate) stages: Vec<Stage>,
+    #[educe(Default = Quorum::One)]
     quorum: Quorum,
     lock_classes: Vec<(String, Arc<dyn LockClass>)>,
     /// The settings of all caches that a configuration gives. Stages that are used by default take precedence over these.
@@ -53,28 +58,33 @@ pub struct RuntimeBuilder {
     pub(super) code_cache: CodeCache,
     pub(super) compile_limits: CompileLimits,
     registries: Registries,
+    #[educe(Default = GUEST_STACK)]
     guest_stack: usize,
-    reserved_instances: u32,
+    reserve_instances: u32,
     pooled_instances: Option<u32>,
+    #[educe(Default = INTERPRETER_POOL)]
     interpreter_pool: u64,
+    #[educe(Default = UnknownImports::Refuse)]
     pub(super) unknown_imports: UnknownImports,
     #[cfg(feature = "http")]
-    uses_proxies: bool,
+    proxies_from_env: bool,
     #[cfg(feature = "http")]
     trace_headers: Option<super::http::TraceHeaders>,
     #[cfg(feature = "http")]
     outgoing_http_layer: Option<super::http::PlatformLayer>,
-    allows_sockets: bool,
+    #[educe(Default = true)]
+    allow_sockets: bool,
     tenants_in_metrics: usize,
 }
 
 /// What [`RuntimeBuilder::store`] takes. Texts and a [`StoreBuilder`] convert into it.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 #[non_exhaustive]
 pub enum StoreChoice {
     /// An address. The other settings of an earlier builder stay.
     Address(String),
     /// An address with all settings.
+    #[from(StoreBuilder)]
     Builder(Box<StoreBuilder>),
     /// A store that is open already, such as one of your own.
     Opened(Arc<dyn Store>),
@@ -83,49 +93,6 @@ pub enum StoreChoice {
 impl<T: Into<String>> From<T> for StoreChoice {
     fn from(address: T) -> Self {
         Self::Address(address.into())
-    }
-}
-
-impl From<StoreBuilder> for StoreChoice {
-    fn from(store: StoreBuilder) -> Self {
-        Self::Builder(Box::new(store))
-    }
-}
-
-impl Default for RuntimeBuilder {
-    fn default() -> Self {
-        Self {
-            store: StoreBuilder::new("memory:"),
-            opened_store: None,
-            lock_store: None,
-            prefix: String::new(),
-            holder: Holder::default(),
-            native_stages: Stages::builtin(),
-            stages: Vec::new(),
-            quorum: Quorum::One,
-            lock_classes: Vec::new(),
-            configured_caches: CacheSettings::default(),
-            cache_defaults: CacheSettings::default(),
-            cache_settings: BTreeMap::new(),
-            near_limits: NearLimits::default(),
-            caches_in_metrics: Vec::new(),
-            code_cache: CodeCache::default(),
-            compile_limits: CompileLimits::default(),
-            registries: Registries::default(),
-            guest_stack: GUEST_STACK,
-            reserved_instances: 0,
-            pooled_instances: None,
-            interpreter_pool: INTERPRETER_POOL,
-            unknown_imports: UnknownImports::Refuse,
-            #[cfg(feature = "http")]
-            uses_proxies: false,
-            #[cfg(feature = "http")]
-            trace_headers: None,
-            #[cfg(feature = "http")]
-            outgoing_http_layer: None,
-            allows_sockets: true,
-            tenants_in_metrics: 0,
-        }
     }
 }
 
@@ -158,35 +125,61 @@ impl RuntimeBuilder {
         Self { lock_store: Some(store), ..self }
     }
 
-    /// Sets the prefix of all lock and cache names in the store. Empty by default. Where runtimes share a store, the
-    /// [`Prefix`] of one must not be the start of another's.
-    pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.prefix = prefix.into();
-        self
-    }
-
-    /// Sets the name that lock inspection shows for the holder of this runtime's locks. By default `<hostname>:<pid>`.
-    pub fn holder(mut self, holder: Holder) -> Self {
-        self.holder = holder;
-        self
+    setters! {
+        /// Sets the prefix of all lock and cache names in the store. Empty by default. Where runtimes share a store, the
+        /// [`Prefix`] of one must not be the start of another's.
+        prefix: impl Into<String>,
+        /// Sets the name that lock inspection shows for the holder of this runtime's locks. By default `<hostname>:<pid>`.
+        holder: Holder,
+        /// Sets the stages written in Rust, which are available besides the components. [`Stages::builtin`] by default.
+        native_stages: Stages,
+        /// Sets how many replicas in service have to hold each lock; see [`Locks::with_quorum`].
+        quorum: Quorum,
+        /// Sets how much of all [near caches](CacheSettings::near) is copied into this process, and for how long.
+        near_limits: NearLimits,
+        /// Sets where compiled code is kept between starts. In the user's cache directory by default.
+        /// [`RuntimeBuilder::compile_limits`] sets how much is kept.
+        code_cache: CodeCache,
+        /// Sets for how many instances of guests the memory stays mapped, so that they start faster. 128 by default, and 0 for none.
+        ///
+        /// It is no limit: further instances, and those that do not fit, start on demand. Each instance finds its memory fresh. A free
+        /// place keeps up to 1 MiB. All pools of a process together take at most a quarter of its mappings and its address space.
+        /// A process with less than 32 TiB of free addresses has no pool.
+        pooled_instances: u32 => Some,
+        /// Sets how many bytes of memory stay ready for guests in Python and TypeScript. 256 MiB by default, and 0 for none.
+        ///
+        /// Each 8 MiB let one more such call at a time run without page faults, up to 127 or the [pool](RuntimeBuilder::pooled_instances)'s
+        /// size. Only the pages that were touched are kept. One runtime of a process has this pool at a time, and only from Linux 6.7 on.
+        interpreter_pool: u64,
+        /// Sets the bytes of each guest's call stack, from 64 KiB to 256 MiB. 512 KiB by default. A deeper recursion traps.
+        ///
+        /// No limit of `memory` counts this stack, and the pool keeps the part that was used. C and Rust have a second stack in their own
+        /// memory, whose size their linker sets.
+        guest_stack: usize,
+        /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` tenants get a label of their own, and
+        /// later ones share `other` until one of these is removed. With 0, the default, there are no such metrics.
+        tenants_in_metrics: usize,
+        /// Sets the limits of the compiler for each guest and stage. Except on Linux, they need [`super::compiler_process`].
+        compile_limits: CompileLimits,
+        /// Sets the registries from which components may be pulled. By default there are none.
+        registries: Registries,
+        /// Limits how many instances of guests there are at once. Further ones fail to start. It is also the size of the
+        /// [pool](RuntimeBuilder::pooled_instances), unless that is set. With 0, the default, only the budget of the process is a limit.
+        reserve_instances: u32,
+        /// Sets whether the HTTP requests of guests use the proxies that `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` name. By
+        /// default they do not. A guest's policy has to allow the host of a request, and need not allow the proxy.
+        #[cfg(feature = "http")]
+        proxies_from_env: bool,
+        /// Sets whether guests may use sockets for the hosts of their policies. By default they may. Without sockets, a guest cannot get
+        /// around the [layer](Self::outgoing_http_layer).
+        #[cfg(feature = "http")]
+        allow_sockets: bool,
     }
 
     /// Registers a component for all tenants, under this name for each kind of stage that it exports. `wasm` is a path, a reference or bytes.
     /// [`Tenant::add_stage`](super::Tenant::add_stage) registers one for a single tenant.
     pub fn stage_with(mut self, name: impl Into<String>, wasm: impl Into<ComponentSource>, options: StageOptions) -> Self {
         self.stages.push(Stage { name: name.into(), source: wasm.into(), options });
-        self
-    }
-
-    /// Sets the stages written in Rust, which are available besides the components. [`Stages::builtin`] by default.
-    pub fn native_stages(mut self, stages: Stages) -> Self {
-        self.native_stages = stages;
-        self
-    }
-
-    /// Sets how many replicas in service have to hold each lock; see [`Locks::with_quorum`].
-    pub fn quorum(mut self, quorum: Quorum) -> Self {
-        self.quorum = quorum;
         self
     }
 
@@ -210,57 +203,9 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Sets how much of all [near caches](CacheSettings::near) is copied into this process, and for how long.
-    pub fn near_limits(mut self, limits: NearLimits) -> Self {
-        self.near_limits = limits;
-        self
-    }
-
     /// Sets the caches that [metrics](crate::cache::metrics) name. All others are `other` there.
     pub fn caches_in_metrics(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.caches_in_metrics = names.into_iter().map(Into::into).collect();
-        self
-    }
-
-    /// Sets where compiled code is kept between starts. In the user's cache directory by default.
-    /// [`RuntimeBuilder::compile_limits`] sets how much is kept.
-    pub fn code_cache(mut self, code_cache: CodeCache) -> Self {
-        self.code_cache = code_cache;
-        self
-    }
-
-    /// Sets for how many instances of guests the memory stays mapped, so that they start faster. 128 by default, and 0 for none.
-    ///
-    /// It is no limit: further instances, and those that do not fit, start on demand. Each instance finds its memory fresh. A free
-    /// place keeps up to 1 MiB. All pools of a process together take at most a quarter of its mappings and its address space.
-    /// A process with less than 32 TiB of free addresses has no pool.
-    pub fn pooled_instances(mut self, instances: u32) -> Self {
-        self.pooled_instances = Some(instances);
-        self
-    }
-
-    /// Sets how many bytes of memory stay ready for guests in Python and TypeScript. 256 MiB by default, and 0 for none.
-    ///
-    /// Each 8 MiB let one more such call at a time run without page faults, up to 127 or the [pool](RuntimeBuilder::pooled_instances)'s
-    /// size. Only the pages that were touched are kept. One runtime of a process has this pool at a time, and only from Linux 6.7 on.
-    pub fn interpreter_pool(mut self, bytes: u64) -> Self {
-        self.interpreter_pool = bytes;
-        self
-    }
-
-    /// Limits how many instances of guests there are at once. Further ones fail to start. It is also the size of the
-    /// [pool](RuntimeBuilder::pooled_instances), unless that is set. With 0, the default, only the budget of the process is a limit.
-    pub fn reserve_instances(mut self, instances: u32) -> Self {
-        self.reserved_instances = instances;
-        self
-    }
-
-    /// Sets the bytes of each guest's call stack, from 64 KiB to 256 MiB. 512 KiB by default. A deeper recursion traps.
-    ///
-    /// No limit of `memory` counts this stack, and the pool keeps the part that was used. C and Rust have a second stack in their own
-    /// memory, whose size their linker sets.
-    pub fn guest_stack(mut self, bytes: usize) -> Self {
-        self.guest_stack = bytes;
         self
     }
 
@@ -268,14 +213,6 @@ impl RuntimeBuilder {
     /// default they are refused.
     pub fn trap_unknown_imports(mut self, traps: bool) -> Self {
         self.unknown_imports = if traps { UnknownImports::Trap } else { UnknownImports::Refuse };
-        self
-    }
-
-    /// Sets whether the HTTP requests of guests use the proxies that `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` name. By
-    /// default they do not. A guest's policy has to allow the host of a request, and need not allow the proxy.
-    #[cfg(feature = "http")]
-    pub fn proxies_from_env(mut self, uses_proxies: bool) -> Self {
-        self.uses_proxies = uses_proxies;
         self
     }
 
@@ -319,32 +256,6 @@ impl RuntimeBuilder {
     {
         self.outgoing_http_layer = Some(super::http::PlatformLayer::new(layer.layer(super::OutgoingHttp)));
         self
-    }
-
-    /// Sets whether guests may use sockets for the hosts of their policies. By default they may. Without sockets, a guest cannot get
-    /// around the [layer](Self::outgoing_http_layer).
-    #[cfg(feature = "http")]
-    pub fn allow_sockets(mut self, allows: bool) -> Self {
-        self.allows_sockets = allows;
-        self
-    }
-
-    /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` tenants get a label of their own, and
-    /// later ones share `other` until one of these is removed. With 0, the default, there are no such metrics.
-    pub fn tenants_in_metrics(mut self, max: usize) -> Self {
-        self.tenants_in_metrics = max;
-        self
-    }
-
-    /// Sets the limits of the compiler for each guest and stage. Except on Linux, they need [`super::compiler_process`].
-    pub fn compile_limits(mut self, limits: CompileLimits) -> Self {
-        self.compile_limits = limits;
-        self
-    }
-
-    /// Sets the registries from which components may be pulled. By default there are none.
-    pub fn registries(self, registries: Registries) -> Self {
-        Self { registries, ..self }
     }
 
     /// The limits of the compiler so far, such as those of a configuration.
@@ -414,7 +325,7 @@ impl RuntimeBuilder {
             .into_iter()
             .fold(self.configured_caches, |settings, (kind, name)| settings.stage(kind, StageChoice::Named(name)));
         let places =
-            self.pooled_instances.unwrap_or(if self.reserved_instances > 0 { self.reserved_instances } else { POOLED_INSTANCES });
+            self.pooled_instances.unwrap_or(if self.reserve_instances > 0 { self.reserve_instances } else { POOLED_INSTANCES });
         let pools = PoolSizes { places, interpreter_bytes: self.interpreter_pool };
         let code = Code::new(
             Target::guest(self.guest_stack, self.compile_limits.proposals())?,
@@ -462,11 +373,11 @@ impl RuntimeBuilder {
                 stages: loaded_stages,
                 prefix,
                 code,
-                slots: super::call::capacity::Slots::new(self.reserved_instances),
+                slots: super::call::capacity::Slots::new(self.reserve_instances),
                 loader,
                 #[cfg(feature = "http")]
-                http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers, self.outgoing_http_layer)),
-                allows_sockets: self.allows_sockets,
+                http: Arc::new(super::http::HttpClient::new(self.proxies_from_env, self.trace_headers, self.outgoing_http_layer)),
+                allows_sockets: self.allow_sockets,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,
                 observers: std::sync::OnceLock::new(),

@@ -26,7 +26,8 @@ use crate::error::Error;
 use crate::spans;
 
 /// A compiled guest. Clones share the code.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Guest({:?})", self.name())]
 pub struct Guest {
     loaded: Loaded,
     builds: Arc<Builds<Command>>,
@@ -176,11 +177,5 @@ async fn start(loaded: &Loaded, command: &Command, mut sandbox: Sandbox) -> Resu
     match why.downcast_ref() {
         Some(I32Exit(code)) => Ok(ExitStatus::of(*code)),
         None => Err(loaded.error(store.data(), &why, started)),
-    }
-}
-
-impl std::fmt::Debug for Guest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Guest").field("name", &self.name()).finish_non_exhaustive()
     }
 }

@@ -50,7 +50,8 @@ use crate::lock::overload::call::run_until;
 /// assert_eq!(end.await.map(drop).unwrap_err().to_string(), "the guest \"loop.wasm\" did not end within 50ms (`deadline`)");
 /// # Ok(()) }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("GuestLimiter")]
 pub struct GuestLimiter {
     ticker: Arc<EpochTicker>,
     placement: Arc<Placement>,
@@ -120,11 +121,5 @@ impl GuestLimiter {
     /// Waits until guests have ended whose run was dropped, or exceeded its deadline, while they were computing.
     pub async fn wait_idle(&self) {
         self.ending.wait().await;
-    }
-}
-
-impl std::fmt::Debug for GuestLimiter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GuestLimiter").finish_non_exhaustive()
     }
 }

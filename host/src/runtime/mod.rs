@@ -91,7 +91,8 @@ pub use tenant::{Shutdown, Tenant};
 pub use wasi::output::{Capture, Output, OutputLine};
 
 /// A store, the locks and caches on it, and an engine for guests. Clones share all of it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Runtime({:?})", self.inner.store.address())]
 pub struct Runtime {
     pub(crate) inner: Arc<Inner>,
 }
@@ -167,11 +168,5 @@ impl Runtime {
     #[doc(hidden)]
     pub fn observe(&self, observers: Arc<dyn Observers>) {
         self.inner.observers.get_or_init(|| observers);
-    }
-}
-
-impl std::fmt::Debug for Runtime {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Runtime").field("store", &self.inner.store.address()).finish_non_exhaustive()
     }
 }

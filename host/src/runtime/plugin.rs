@@ -144,6 +144,8 @@ impl<W: PluginWorld> Exports for OfWorld<W> {
 }
 
 /// A component with exports of the platform's own. Clones share the code.
+#[derive(educe::Educe)]
+#[educe(Clone(bound(false)))]
 pub struct Plugin<W: PluginWorld> {
     pub(super) loaded: Loaded,
     builds: Arc<Builds<OfWorld<W>>>,
@@ -329,13 +331,6 @@ impl<W: PluginWorld> Plugin<W> {
                 Err(why) => Err(loaded.error(sandbox.store.data(), &why, false)),
             }
         })
-    }
-}
-
-impl<W: PluginWorld> Clone for Plugin<W> {
-    fn clone(&self) -> Self {
-        let Self { loaded, builds, settings, pool } = self;
-        Self { loaded: loaded.clone(), builds: Arc::clone(builds), settings: settings.clone(), pool: Arc::clone(pool) }
     }
 }
 

@@ -10,6 +10,7 @@ use crate::account::TenantQuotas;
 use crate::cache::encryption::Keyring;
 use crate::error::Invalid;
 use crate::guest::{CallLimits, Grant, Names};
+use crate::util::setters;
 
 /// What the guests of a [tenant](super::Runtime::tenant) may do, and how much they may use.
 ///
@@ -28,9 +29,10 @@ use crate::guest::{CallLimits, Grant, Names};
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, PartialEq)]
+#[derive(Clone, PartialEq, educe::Educe)]
 #[must_use = "a policy does nothing until a guest has it"]
 #[non_exhaustive]
+#[educe(Default)]
 pub struct GuestPolicy {
     /// The locks, caches and directories that it may use, and whether it has the whole network. Nothing by default.
     pub grant: Grant,
@@ -40,9 +42,11 @@ pub struct GuestPolicy {
     pub env: Vec<(String, String)>,
     /// Shared, because each instance gets it.
     pub(crate) config: Arc<BTreeMap<String, String>>,
-    /// The start of the names of its locks and caches, after the runtime's prefix. Empty by default.
+    /// The start of the names of its locks and caches, after the runtime's prefix. Empty by default. No tenant's
+    /// [`Prefix`](crate::Prefix) may be the start of another's.
     pub prefix: String,
     /// How many calls or requests an instance of a plugin or an HTTP handler serves: see [`GuestPolicy::reuse`]. 1 by default.
+    #[educe(Default = 1)]
     pub reuse: u32,
     /// What all calls of the tenant may use together. [`GuestPolicy::call_limits`] are for each call.
     pub tenant_quotas: TenantQuotas,
@@ -55,29 +59,23 @@ pub struct GuestPolicy {
     pub(crate) missing_secret: Option<(String, String)>,
 }
 
-impl Default for GuestPolicy {
-    fn default() -> Self {
-        Self {
-            grant: Grant::default(),
-            hosts: Vec::new(),
-            env: Vec::new(),
-            config: Arc::default(),
-            prefix: String::new(),
-            reuse: 1,
-            tenant_quotas: TenantQuotas::default(),
-            shared_prefix: false,
-            call_limits: CallLimits::default(),
-            keyring: None,
-            missing_secret: None,
-        }
-    }
-}
-
 impl GuestPolicy {
-    /// Sets what the guest may use.
-    pub fn grant(mut self, grant: Grant) -> Self {
-        self.grant = grant;
-        self
+    setters! {
+        grant: Grant,
+        prefix: impl Into<String>,
+        tenant_quotas: TenantQuotas,
+        shared_prefix: bool,
+    }
+
+    setters! {
+        /// Sets what each call may use.
+        call_limits: CallLimits,
+        /// Lets an instance of a plugin or an HTTP handler serve up to this many calls or requests, one after the other. That saves its
+        /// start, but a call can then find in memory what earlier calls have left there. 0 counts as 1, and programs are not affected.
+        ///
+        /// An instance never serves two tenants. It ends after a call that failed, or that left a lock, a vacancy or a task behind.
+        /// The deadline and the other limits apply to each call.
+        reuse: u32,
     }
 
     /// Lets the guest connect to one more host, or to the public hosts of a pattern. `*:*` is the public internet.
@@ -105,43 +103,9 @@ impl GuestPolicy {
         self.config.get(name).map(String::as_str)
     }
 
-    /// Sets the start of the names of its locks and caches. No tenant's [`Prefix`](crate::Prefix) may be the start of another's.
-    pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.prefix = prefix.into();
-        self
-    }
-
-    /// Sets what each call may use.
-    pub fn call_limits(mut self, limits: CallLimits) -> Self {
-        self.call_limits = limits;
-        self
-    }
-
     /// What each call may use.
     pub fn get_call_limits(&self) -> CallLimits {
         self.call_limits
-    }
-
-    /// Lets an instance of a plugin or an HTTP handler serve up to this many calls or requests, one after the other. That saves its
-    /// start, but a call can then find in memory what earlier calls have left there. 0 counts as 1, and programs are not affected.
-    ///
-    /// An instance never serves two tenants. It ends after a call that failed, or that left a lock, a vacancy or a task behind.
-    /// The deadline and the other limits apply to each call.
-    pub fn reuse(mut self, calls: u32) -> Self {
-        self.reuse = calls;
-        self
-    }
-
-    /// Sets what all calls of the tenant may use together.
-    pub fn tenant_quotas(mut self, quotas: TenantQuotas) -> Self {
-        self.tenant_quotas = quotas;
-        self
-    }
-
-    /// Sets whether the tenant shares its prefix with others.
-    pub fn shared_prefix(mut self, shared: bool) -> Self {
-        self.shared_prefix = shared;
-        self
     }
 
     /// Encrypts the tenant's caches with keys of its own: see [`Caches::with_keyring`](crate::Caches::with_keyring). A tenant keeps the

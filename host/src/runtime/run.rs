@@ -1,20 +1,20 @@
 //! The settings and the exit status of one run of a guest.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 use super::policy::{names_of, set_variable};
 use super::wasi::output::{Capture, Output, OutputLine};
+use crate::util::setters;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is
 /// discarded.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
 #[must_use = "nothing runs until this is passed to `Guest::run`"]
 pub struct GuestRun {
     /// The arguments. The guest's name is added as the first one, as programs expect.
     pub args: Vec<String>,
     /// The environment, in addition to that of the guest's policy.
+    #[debug("{:?}", names_of(env))] // The values are often secrets.
     pub env: Vec<(String, String)>,
     /// The standard input.
     pub stdin: Input,
@@ -37,22 +37,10 @@ impl GuestRun {
         self
     }
 
-    /// Sets where standard input comes from.
-    pub fn stdin(mut self, stdin: Input) -> Self {
-        self.stdin = stdin;
-        self
-    }
-
-    /// Sets where standard output goes.
-    pub fn stdout(mut self, stdout: Output) -> Self {
-        self.stdout = stdout;
-        self
-    }
-
-    /// Sets where standard error goes.
-    pub fn stderr(mut self, stderr: Output) -> Self {
-        self.stderr = stderr;
-        self
+    setters! {
+        stdin: Input,
+        stdout: Output,
+        stderr: Output,
     }
 
     /// Gives standard output and standard error to `receive` as whole lines, each with its tenant.
@@ -76,19 +64,6 @@ impl GuestRun {
     }
 }
 
-/// It has only the names of the environment, because the values are often secrets.
-impl fmt::Debug for GuestRun {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GuestRun")
-            .field("args", &self.args)
-            .field("env", &names_of(&self.env))
-            .field("stdin", &self.stdin)
-            .field("stdout", &self.stdout)
-            .field("stderr", &self.stderr)
-            .finish_non_exhaustive()
-    }
-}
-
 /// Where a guest's standard input comes from.
 #[derive(Debug, Clone, Default)]
 pub enum Input {
@@ -102,7 +77,8 @@ pub enum Input {
 }
 
 /// The exit status of a guest that ended by itself: 0 for success.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("exit status {}", self.0)]
 pub struct ExitStatus(u8);
 
 impl ExitStatus {
@@ -124,11 +100,5 @@ impl ExitStatus {
     #[must_use]
     pub fn code(self) -> u8 {
         self.0
-    }
-}
-
-impl fmt::Display for ExitStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "exit status {}", self.0)
     }
 }

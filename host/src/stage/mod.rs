@@ -155,10 +155,13 @@ pub(crate) fn largest_payload(value_bytes: usize) -> usize {
 }
 
 /// The result of a stage. Most stages have it at once. It comes later if the work was moved to another thread.
+#[derive(derive_more::Debug)]
 pub enum MaybeReady<'a, T> {
     /// The result; `None` once it has been taken.
+    #[debug("MaybeReady::Done")]
     Done(Option<Result<T, StageFault>>),
     /// The result comes later.
+    #[debug("MaybeReady::Later")]
     Later(BoxFuture<'a, Result<T, StageFault>>),
 }
 
@@ -184,14 +187,5 @@ impl<T> Future for MaybeReady<'_, T> {
             Self::Done(answer) => answer.take().map_or(Poll::Pending, Poll::Ready),
             Self::Later(answer) => answer.as_mut().poll(cx),
         }
-    }
-}
-
-impl<T> fmt::Debug for MaybeReady<'_, T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Done(_) => "MaybeReady::Done",
-            Self::Later(_) => "MaybeReady::Later",
-        })
     }
 }

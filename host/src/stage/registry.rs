@@ -16,7 +16,8 @@ use crate::names::check_name;
 /// The stages that caches can choose from: the built-in ones, and registered ones.
 ///
 /// Clones are cheap. Registering a stage does not change other clones.
-#[derive(Clone)]
+#[derive(Clone, educe::Educe)]
+#[educe(Default(expression = Self::builtin()))]
 pub struct Stages(Arc<StageTables>);
 
 impl Stages {
@@ -183,12 +184,6 @@ impl Stages {
     }
 }
 
-impl Default for Stages {
-    fn default() -> Self {
-        Self::builtin()
-    }
-}
-
 impl fmt::Debug for Stages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Stages")
@@ -200,15 +195,18 @@ impl fmt::Debug for Stages {
 }
 
 /// The choice of a stage for a cache.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, derive_more::Display)]
 pub enum StageChoice {
     /// The platform's default: identity `default`, serializer `cbor` and compressor `zlib`, unless it is configured differently.
     #[default]
+    #[display("`default`")]
     Default,
     /// No stage. Without an identity, the key is used as it is, and content is invalid. Without a serializer, values are CBOR byte strings,
     /// of which the bare bytes are stored. Without a compressor, nothing is compressed.
+    #[display("`none`")]
     None,
     /// The stage that is registered under this name.
+    #[display("`{_0}`")]
     Named(String),
 }
 
@@ -233,16 +231,6 @@ impl From<&str> for StageChoice {
     }
 }
 
-impl fmt::Display for StageChoice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Default => f.write_str("`default`"),
-            Self::None => f.write_str("`none`"),
-            Self::Named(name) => write!(f, "`{name}`"),
-        }
-    }
-}
-
 const DEFAULT_IDENTITY: &str = "default";
 const DEFAULT_SERIALIZER: &str = "cbor";
 const DEFAULT_COMPRESSOR: &str = "zlib";
@@ -263,6 +251,9 @@ fn default_of(kind: StageKind) -> &'static str {
 }
 
 /// A stage with its name.
+#[derive(derive_more::Debug, educe::Educe)]
+#[debug("Registered(name: {name:?}, id: {id:?})")]
+#[educe(Clone(bound(false)))]
 pub struct Registered<T: ?Sized> {
     name: Arc<str>,
     id: StageId,
@@ -289,18 +280,6 @@ impl<T: ?Sized> Registered<T> {
     }
 }
 
-impl<T: ?Sized> Clone for Registered<T> {
-    fn clone(&self) -> Self {
-        Self { name: self.name.clone(), id: self.id, stage: self.stage.clone() }
-    }
-}
-
-impl<T: ?Sized> fmt::Debug for Registered<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Registered").field("name", &self.name).field("id", &self.id).finish_non_exhaustive()
-    }
-}
-
 #[derive(Clone, Default)]
 struct StageTables {
     account: Option<Arc<Account>>,
@@ -313,6 +292,8 @@ struct StageTables {
 const RESERVED: [&str; 7] = ["default", "none", "cbor", "json", "postcard", "zlib", BUILT_IN_LZ4];
 
 /// The stages of one kind, by name.
+#[derive(educe::Educe)]
+#[educe(Clone(bound(false)), Default(bound(false)))]
 struct StageTable<T: ?Sized>(BTreeMap<Arc<str>, Registered<T>>);
 
 impl<T: ?Sized> StageTable<T> {
@@ -366,18 +347,6 @@ impl<T: ?Sized> StageTable<T> {
 
     fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(|name| &**name)
-    }
-}
-
-impl<T: ?Sized> Clone for StageTable<T> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<T: ?Sized> Default for StageTable<T> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
     }
 }
 

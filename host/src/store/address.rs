@@ -164,19 +164,13 @@ impl fmt::Display for Endpoint {
 }
 
 /// A user's name and password.
-#[derive(Clone, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default, derive_more::Debug)]
+#[debug("Login(user: {user:?}, password: {:?})", password.as_ref().map(|_| "…"))]
 pub(crate) struct Login {
     /// Without a name, Redis uses the user `default`.
     pub user: Option<String>,
     /// Without a password, there is no login.
     pub(crate) password: Option<String>,
-}
-
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let password = self.password.as_ref().map(|_| "…");
-        f.debug_struct("Login").field("user", &self.user).field("password", &password).finish()
-    }
 }
 
 /// The TLS settings for the data servers, or for the Sentinels. Files are in PEM format.

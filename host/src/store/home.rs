@@ -5,7 +5,6 @@
 //! its place. Once callers come from two runtimes that both exist, the tasks move to the *shared thread* for good. They also move
 //! if a runtime idles with a write that others wait for. That is not the thread for renewals, which must not wait for large values.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 use std::task::Poll;
@@ -26,7 +25,8 @@ static SHARED_THREAD: OnceLock<Option<Handle>> = OnceLock::new();
 pub(crate) static GUEST_THREADS: OnceLock<Id> = OnceLock::new();
 
 /// The home of some tasks. Clones share it.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("Home")]
 pub(crate) struct Home(Arc<Inner>);
 
 #[derive(Default)]
@@ -120,12 +120,6 @@ impl Home {
 
     fn read(&self) -> RwLockReadGuard<'_, Option<Handle>> {
         self.0.runtime.read().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl fmt::Debug for Home {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Home").finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,5 @@
 //! What others can see of a held lock, and what comes of breaking it.
 
-use std::fmt;
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
@@ -130,7 +129,8 @@ impl From<LockMode> for HolderAccess {
 }
 
 /// A digest of a holder's token: it identifies the holder without revealing the token. Different stores use different digests.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{}", self.short())]
 pub struct Fingerprint(String);
 
 impl Fingerprint {
@@ -168,12 +168,6 @@ impl Fingerprint {
 
 /// How many digits are displayed.
 const SHORT: usize = 8;
-
-impl fmt::Display for Fingerprint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.short())
-    }
-}
 
 /// The outcome of breaking a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -27,6 +27,8 @@ pub enum Notification {
 }
 
 /// A subscription to one lock or entry. It ends when dropped.
+#[derive(derive_more::Debug)]
+#[debug("Watch")]
 pub struct Watch {
     notifications: UnboundedReceiver<Notification>,
     over: bool,
@@ -58,12 +60,6 @@ impl Watch {
     }
 }
 
-impl fmt::Debug for Watch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watch").finish_non_exhaustive()
-    }
-}
-
 /// A keeper of local copies of entries whose keys have the same prefix. [`EntryStore::track`] calls it when entries change, from any thread
 /// and while the store's connection waits, so it must not block.
 ///
@@ -92,6 +88,8 @@ pub trait InvalidationListener: fmt::Debug + Send + Sync + 'static {
 }
 
 /// Keeps an [`InvalidationListener`] informed until it is dropped.
+#[derive(derive_more::Debug)]
+#[debug("Tracking")]
 pub struct Tracking {
     _until: Box<dyn Send + Sync>,
 }
@@ -101,11 +99,5 @@ impl Tracking {
     #[must_use]
     pub fn new(until: Box<dyn Send + Sync>) -> Self {
         Self { _until: until }
-    }
-}
-
-impl fmt::Debug for Tracking {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tracking").finish_non_exhaustive()
     }
 }

@@ -9,21 +9,19 @@ use super::address::{Address, CredentialsProvider};
 use super::memory::MemoryStore;
 use crate::clock::Millis;
 use crate::error::Error;
+use crate::util::setters;
 
 /// The time-outs of a store.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, educe::Educe)]
+#[educe(Default)]
 pub struct StoreOptions {
     /// The longest time to make one connection, including the login: 1 ms to 100 years, by default 2 s.
+    #[educe(Default = Duration::from_secs(2))]
     pub connect_timeout: Duration,
     /// The longest time for one operation, including a new connection and a retry: 1 ms to 100 years, by default 2 s. A deletion by
     /// pattern has this time for each of its steps.
+    #[educe(Default = Duration::from_secs(2))]
     pub response_timeout: Duration,
-}
-
-impl Default for StoreOptions {
-    fn default() -> Self {
-        Self { connect_timeout: Duration::from_secs(2), response_timeout: Duration::from_secs(2) }
-    }
 }
 
 /// Opens a store.
@@ -95,10 +93,28 @@ impl StoreBuilder {
         self
     }
 
-    /// Sets both time-outs at once.
-    pub fn options(mut self, options: StoreOptions) -> Self {
-        self.options = options;
-        self
+    setters! {
+        /// Sets both time-outs at once.
+        options: StoreOptions,
+        /// Whether to grant locks on a server that may delete them when its memory is full. A second caller can then get a lock that is
+        /// held. By default an acquire fails there with [`EvictsLocks`](crate::error::UnavailableReason::EvictsLocks).
+        allow_lock_eviction: bool,
+        /// Sets the source of the password, for an address without one: [`Credentials`](super::address::Credentials), a file, a command or a
+        /// function.
+        ///
+        /// ```
+        /// use bellwether::store::StoreBuilder;
+        /// use bellwether::store::address::CredentialsProvider;
+        ///
+        /// let store = StoreBuilder::new("redis://cache").credentials(CredentialsProvider::password_file("/run/secrets/redis"));
+        /// ```
+        credentials: impl Into<CredentialsProvider> => Some,
+        /// Sets the user name, if neither the address nor the credentials have one.
+        user: impl Into<String> => Some,
+        /// Sets the user name for the Sentinels.
+        sentinel_user: impl Into<String> => Some,
+        /// Sets the source of the Sentinels' password, for an address without one.
+        sentinel_credentials: impl Into<CredentialsProvider> => Some,
     }
 
     /// Whether to open the store even if it cannot be reached yet. It is then connected in the background as soon as it answers. Wrong
@@ -114,51 +130,12 @@ impl StoreBuilder {
         self
     }
 
-    /// Whether to grant locks on a server that may delete them when its memory is full. A second caller can then get a lock that is
-    /// held. By default an acquire fails there with [`EvictsLocks`](crate::error::UnavailableReason::EvictsLocks).
-    pub fn allow_lock_eviction(mut self, allow: bool) -> Self {
-        self.allow_lock_eviction = allow;
-        self
-    }
-
     /// Checks all that needs no server.
     pub(crate) fn checked_address(&self, has_password: bool) -> Result<Address, Error> {
         let address = Address::parse(&self.url, self.user.as_deref(), has_password)?;
         Millis::new("connect timeout", self.options.connect_timeout)?;
         Millis::new("response timeout", self.options.response_timeout)?;
         Ok(address)
-    }
-
-    /// Sets the source of the password, for an address without one: [`Credentials`](super::address::Credentials), a file, a command or a
-    /// function.
-    ///
-    /// ```
-    /// use bellwether::store::StoreBuilder;
-    /// use bellwether::store::address::CredentialsProvider;
-    ///
-    /// let store = StoreBuilder::new("redis://cache").credentials(CredentialsProvider::password_file("/run/secrets/redis"));
-    /// ```
-    pub fn credentials(mut self, provider: impl Into<CredentialsProvider>) -> Self {
-        self.credentials = Some(provider.into());
-        self
-    }
-
-    /// Sets the user name, if neither the address nor the credentials have one.
-    pub fn user(mut self, user: impl Into<String>) -> Self {
-        self.user = Some(user.into());
-        self
-    }
-
-    /// Sets the user name for the Sentinels.
-    pub fn sentinel_user(mut self, user: impl Into<String>) -> Self {
-        self.sentinel_user = Some(user.into());
-        self
-    }
-
-    /// Sets the source of the Sentinels' password, for an address without one.
-    pub fn sentinel_credentials(mut self, provider: impl Into<CredentialsProvider>) -> Self {
-        self.sentinel_credentials = Some(provider.into());
-        self
     }
 
     /// Opens the store. It is connected on return, and reconnects by itself when the connection is lost.

@@ -1,6 +1,5 @@
 //! The tokens of lock holders.
 
-use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +14,8 @@ const SECRET: usize = 32;
 ///
 /// Our tokens are 128 random bits in 32 hexadecimal digits, followed by `@` and the holder's label if there is one. Only the digits are
 /// secret; they are never shown.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Token(…)")]
 pub struct Token(Arc<Inner>);
 
 struct Inner {
@@ -90,12 +90,6 @@ impl Eq for Token {}
 impl Hash for Token {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_str().hash(state);
-    }
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Token(…)")
     }
 }
 

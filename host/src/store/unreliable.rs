@@ -1,6 +1,5 @@
 //! A store that fails on purpose, to test what programs do then.
 
-use std::fmt;
 use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -36,31 +35,24 @@ pub(crate) use faults::Fault;
 const ADDRESS: &str = "unreliable:";
 
 /// A request to a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum Request {
     /// Takes a lock, or a place in its queue.
+    #[display("acquires a lock")]
     Acquire,
     /// Extends, renews or checks a lock that is held.
+    #[display("checks a lock that it holds")]
     Hold,
     /// Releases a lock.
+    #[display("releases a lock")]
     Release,
     /// Reads entries, or claims one.
+    #[display("reads from a cache")]
     Read,
     /// Writes, deletes or invalidates entries.
+    #[display("writes to a cache")]
     Write,
-}
-
-impl fmt::Display for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Acquire => "acquires a lock",
-            Self::Hold => "checks a lock that it holds",
-            Self::Release => "releases a lock",
-            Self::Read => "reads from a cache",
-            Self::Write => "writes to a cache",
-        })
-    }
 }
 
 /// What happens to a request.
@@ -95,6 +87,8 @@ pub enum Fate {
 /// assert!(matches!(pages.set("home", &1, None).await, Err(Error::Unavailable(_))));
 /// # Ok(()) }
 /// ```
+#[derive(derive_more::Debug)]
+#[debug("UnreliableStore({requests:?})")]
 pub struct UnreliableStore {
     pub(crate) inner: Arc<MemoryStore>,
     requests: AtomicU64,
@@ -198,12 +192,6 @@ macro_rules! pass_on {
             })
         }
     )*};
-}
-
-impl fmt::Debug for UnreliableStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UnreliableStore").field("requests", &self.requests).finish_non_exhaustive()
-    }
 }
 
 impl Store for UnreliableStore {

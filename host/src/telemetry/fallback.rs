@@ -7,8 +7,9 @@ use crate::telemetry::recorders::to_recorders;
 const FALLBACKS: &str = "bellwether_fallbacks_total";
 
 /// A slower or weaker way to a result.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
 #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only a store on Redis has connections"))]
+#[strum(serialize_all = "snake_case")]
 pub(crate) enum Fallback {
     /// A connection was opened in place of an earlier one.
     Reconnect,
@@ -45,23 +46,7 @@ pub(crate) enum Fallback {
 impl Fallback {
     /// Records one use.
     pub(crate) fn count(self) {
-        let kind = match self {
-            Self::Reconnect => "reconnect",
-            Self::Resubscribe => "resubscribe",
-            Self::SharedRenewal => "shared_renewal",
-            Self::SharedLockRequest => "shared_lock_request",
-            Self::LastCredentials => "last_credentials",
-            Self::MovingSlot => "moving_slot",
-            Self::LockPoll => "lock_poll",
-            Self::CachePoll => "cache_poll",
-            Self::ComputeWithoutStore => "compute_without_store",
-            Self::MaxWait => "max_wait",
-            Self::NotStored => "not_stored",
-            Self::ExpiredClaim => "expired_claim",
-            Self::UnreadableEntry => "unreadable_entry",
-            Self::RepeatedDeletion => "repeated_deletion",
-            Self::LostDeletion => "lost_deletion",
-        };
+        let kind: &str = self.into();
         to_recorders! {
             describe_counter!(FALLBACKS, Unit::Count, "uses of a fallback, of which there are none while servers are healthy");
             counter!(FALLBACKS, "kind" => kind).increment(1);

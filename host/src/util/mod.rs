@@ -9,12 +9,15 @@ pub(crate) mod blocking;
 pub(crate) mod link;
 pub(crate) mod migrating_task;
 pub(crate) mod schedule;
+mod setters;
 pub(crate) mod supervisor;
 #[cfg(test)]
 pub(crate) mod test_workload;
 #[cfg(feature = "component")]
 pub(crate) mod weak_map;
 pub(crate) mod weak_set;
+
+pub(crate) use setters::setters;
 
 /// Ignores poisoning: no code of the library can panic while it leaves a change half-done under a lock.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, Weak};
 use crate::util::lock;
 
 /// Lets the callers that work on the same key at the same time meet. A value leaves by being dropped.
-#[derive(Debug)]
+#[derive(Debug, educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(crate) struct WeakMap<K, T>(Mutex<HashMap<K, Weak<T>>>);
 
 impl<K: Eq + Hash, T: Default> WeakMap<K, T> {
@@ -21,12 +22,6 @@ impl<K: Eq + Hash, T: Default> WeakMap<K, T> {
         let value = Arc::default();
         values.insert(key, Arc::downgrade(&value));
         value
-    }
-}
-
-impl<K, T> Default for WeakMap<K, T> {
-    fn default() -> Self {
-        Self(Mutex::default())
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, Weak};
 use crate::util::lock;
 
 /// Members leave by being dropped. Their places are freed before the set grows.
-#[derive(Debug)]
+#[derive(Debug, educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(crate) struct WeakSet<T: ?Sized>(Mutex<Vec<Weak<T>>>);
 
 impl<T: ?Sized> WeakSet<T> {
@@ -24,12 +25,6 @@ impl<T: ?Sized> WeakSet<T> {
     /// The living members, the oldest first.
     pub(crate) fn members(&self) -> Vec<Arc<T>> {
         lock(&self.0).iter().filter_map(Weak::upgrade).collect()
-    }
-}
-
-impl<T: ?Sized> Default for WeakSet<T> {
-    fn default() -> Self {
-        Self(Mutex::default())
     }
 }
 

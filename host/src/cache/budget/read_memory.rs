@@ -68,7 +68,9 @@ pub(in crate::cache) struct Reservation {
 }
 
 /// A value, and the memory that is reserved for it.
+#[derive(derive_more::AsRef)]
 struct Kept {
+    #[as_ref([u8])]
     bytes: Bytes,
     _permit: Permit,
 }
@@ -221,12 +223,6 @@ impl Reservation {
             max: memory.bytes() as u64,
         };
         Ok(Bytes::from_owner(Kept { bytes: stored, _permit: permit.ok_or(full)? }))
-    }
-}
-
-impl AsRef<[u8]> for Kept {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

@@ -1,7 +1,5 @@
 //! One claim, from its request to its answer or release. This performs what the claim's [`Term`] decides.
 
-use std::fmt;
-use std::ops::Deref;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -26,8 +24,9 @@ use crate::util::backoff::{back_off, random};
 use crate::util::lock;
 
 /// A caller's hold on a claim. Dropping it releases the claim, unless the claim was answered.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub(in crate::cache) struct ClaimLease {
+    #[deref]
     owned: Arc<OwnedClaim>,
     /// The value on which the claim was made.
     pub(in crate::cache) stale: Option<Box<StaleValue>>,
@@ -38,6 +37,8 @@ pub(in crate::cache) struct ClaimLease {
 type HeldTags = Result<Arc<[Tag]>, Error>;
 
 /// What the caller and the [`ClaimOwner`] share.
+#[derive(derive_more::Debug)]
+#[debug("OwnedClaim(key: {key:?}, claim: {claim:?})")]
 pub(in crate::cache) struct OwnedClaim {
     owner: Arc<ClaimOwner>,
     pub(super) store: MeteredStore,
@@ -197,14 +198,6 @@ impl ClaimLease {
     }
 }
 
-impl Deref for ClaimLease {
-    type Target = Arc<OwnedClaim>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.owned
-    }
-}
-
 impl Drop for ClaimLease {
     fn drop(&mut self) {
         self.release();
@@ -312,11 +305,5 @@ impl OwnedClaim {
             }
             sleep_until(next).await;
         }
-    }
-}
-
-impl fmt::Debug for OwnedClaim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OwnedClaim").field("key", &self.key).field("claim", &self.claim).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,5 @@
 //! The duty to compute one entry, and the three ways in which it ends: a value, a failure, or a release.
 
-use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -35,6 +34,8 @@ use crate::names::check_tags;
 /// [`Vacancy::is_claimed`].
 ///
 /// A dropped vacancy is released in the background. Await [`Caches::wait_idle`](crate::Caches::wait_idle) before the process exits.
+#[derive(derive_more::Debug)]
+#[debug("Vacancy({lease:?})")]
 pub struct Vacancy {
     pub(in crate::cache) cache: Cache,
     /// The claim in the store; `None` if the store does not know the vacancy.
@@ -505,10 +506,4 @@ impl Vacancy {
 /// The part of an error's text that is stored.
 fn truncate(why: &str) -> &str {
     why.get(..why.floor_char_boundary(MAX_ERROR_TEXT)).unwrap_or_default()
-}
-
-impl fmt::Debug for Vacancy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Vacancy").field("lease", &self.lease).finish_non_exhaustive()
-    }
 }

@@ -35,9 +35,10 @@ const DOUBTED_FILE_AGE: Duration = Duration::from_millis(5);
 /// keyring.replace(KeySet::new(new).reads(old));
 /// # Ok(()) }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use = "a keyring does nothing until a cache has it"]
 #[doc(alias = "key rotation")]
+#[debug("Keyring(source: {:?}, plain_entries: {plain_entries:?})", self.shared.source)]
 pub struct Keyring {
     shared: Arc<Shared>,
     pub(crate) plain_entries: PlainEntries,
@@ -219,9 +220,3 @@ impl PartialEq for Keyring {
 }
 
 impl Eq for Keyring {}
-
-impl fmt::Debug for Keyring {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keyring").field("source", &self.shared.source).field("plain_entries", &self.plain_entries).finish()
-    }
-}

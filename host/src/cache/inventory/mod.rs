@@ -6,6 +6,7 @@ use std::sync::Arc;
 use self::owners::Owner;
 use super::Caches;
 use crate::glob::Glob;
+use crate::util::setters;
 
 mod decision;
 mod list;
@@ -99,9 +100,11 @@ impl Inventory {
         })
     }
 
-    /// Leaves out the caches with another name.
-    pub fn only_cache(self, name: &str) -> Self {
-        Self { only_cache: Some(name.to_owned()), ..self }
+    setters! {
+        /// Leaves out the caches with another name.
+        only_cache: &str => Some,
+        /// Leaves out the entries of other tenants. An entry that several tenants can read counts as this one's.
+        only_tenant: &str => Some,
     }
 
     /// Leaves out the caches with another whole prefix.
@@ -113,11 +116,6 @@ impl Inventory {
     #[cfg(feature = "component")]
     pub(crate) fn under_prefix(self, prefix: &str) -> Self {
         Self { has_longer_prefixes: true, ..self.only_prefix(prefix) }
-    }
-
-    /// Leaves out the entries of other tenants. An entry that several tenants can read counts as this one's.
-    pub fn only_tenant(self, name: &str) -> Self {
-        Self { only_tenant: Some(name.to_owned()), ..self }
     }
 
     fn with_owner(mut self, owner: Owner) -> Self {

@@ -24,7 +24,7 @@ use crate::glob::Glob;
 use crate::names::is_entry;
 use crate::store::{ReadLimit, ReadOutcome, Replacement, SwapRequest};
 use crate::util::backoff::{conflict_pause, random};
-use crate::util::lock;
+use crate::util::{lock, setters};
 
 /// How many bytes of a page are read or written at a time, unless one entry has more.
 const BATCH_BYTES: usize = 1 << 20;
@@ -45,32 +45,20 @@ pub struct RewriteOptions {
 }
 
 impl RewriteOptions {
-    /// Converts the entries, but stores nothing.
-    pub fn dry_run(self, dry_run: bool) -> Self {
-        Self { dry_run, ..self }
-    }
-
-    /// Changes only the encryption. That needs no stages, so it also suits callers that choose their own.
-    pub fn keys_only(self, keys_only: bool) -> Self {
-        Self { keys_only, ..self }
-    }
-
-    /// Gives the platform's keys and stages to the prefixes of tenants that the inventory lacks. Otherwise their entries are left.
-    ///
-    /// That includes another deployment whose prefix begins with the platform's. [`Inventory::with_unknown_tenants`] takes a pattern.
-    pub fn unknown_tenants(self, unknown_tenants: bool) -> Self {
-        Self { unknown_tenants, ..self }
-    }
-
-    /// Stores encrypted entries plain if their cache writes plain ones. Otherwise they are left, because those settings may be out of date.
-    pub fn decrypt(self, decrypt: bool) -> Self {
-        Self { decrypt, ..self }
-    }
-
-    /// Also converts an entry that the new serializer reads back with further fields, such as the defaults of a schema. An entry with
-    /// a lost or changed field is always left.
-    pub fn accept_added_fields(self, accept_added_fields: bool) -> Self {
-        Self { accept_added_fields, ..self }
+    setters! {
+        /// Converts the entries, but stores nothing.
+        dry_run: bool,
+        /// Changes only the encryption. That needs no stages, so it also suits callers that choose their own.
+        keys_only: bool,
+        /// Gives the platform's keys and stages to the prefixes of tenants that the inventory lacks. Otherwise their entries are left.
+        ///
+        /// That includes another deployment whose prefix begins with the platform's. [`Inventory::with_unknown_tenants`] takes a pattern.
+        unknown_tenants: bool,
+        /// Stores encrypted entries plain if their cache writes plain ones. Otherwise they are left, because those settings may be out of date.
+        decrypt: bool,
+        /// Also converts an entry that the new serializer reads back with further fields, such as the defaults of a schema. An entry with
+        /// a lost or changed field is always left.
+        accept_added_fields: bool,
     }
 }
 

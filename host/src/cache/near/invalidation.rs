@@ -1,6 +1,5 @@
 //! Which copies are valid, given the notifications that the store sends.
 
-use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -36,6 +35,8 @@ pub(super) fn copies(bytes: u64) -> Copies {
 }
 
 /// What a near cache knows about changes in the store.
+#[derive(derive_more::Debug)]
+#[debug("InvalidationState({epoch:?})")]
 pub(super) struct InvalidationState {
     copies: Copies,
     pub(super) number: u64,
@@ -170,11 +171,5 @@ impl InvalidationListener for InvalidationState {
 
     fn ended(&self) {
         self.ended.store(true, Ordering::SeqCst);
-    }
-}
-
-impl fmt::Debug for InvalidationState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("InvalidationState").field("epoch", &self.epoch).finish_non_exhaustive()
     }
 }

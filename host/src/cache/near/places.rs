@@ -17,8 +17,11 @@ const IDLE: Duration = Duration::from_mins(1);
 /// How often a place can change hands. Without a limit, 65 caches that take turns would never have a hit.
 const EVICTIONS: Budget<u64> = Budget { amount: 8, period: Duration::from_secs(1) };
 
+#[derive(educe::Educe)]
+#[educe(Default)]
 pub(super) struct TrackedCaches {
     taken: Vec<TrackedCache>,
+    #[educe(Default = Spending::new(EVICTIONS))]
     evictions: Spending,
 }
 
@@ -46,12 +49,6 @@ impl TrackedCache {
 
     fn is_abandoned(&self) -> bool {
         self.owner.as_ref().is_some_and(|owner| owner.strong_count() == 0)
-    }
-}
-
-impl Default for TrackedCaches {
-    fn default() -> Self {
-        Self { taken: Vec::new(), evictions: Spending::new(EVICTIONS) }
     }
 }
 

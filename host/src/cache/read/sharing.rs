@@ -32,7 +32,10 @@ use crate::util::lock;
 const PATIENCE: Duration = Duration::from_millis(50);
 
 /// The reads that are under way, by one byte of their key's hash. Readers of different keys take no lock.
+#[derive(educe::Educe)]
+#[educe(Default)]
 pub(in crate::cache) struct SharedReads {
+    #[educe(Default = std::array::from_fn(|_| Shard::default()))]
     shards: [Shard; 256],
     hasher: RandomState,
 }
@@ -237,11 +240,5 @@ impl Drop for Leader<'_> {
             self.shard.close(&self.read);
             _ = self.read.reply.set(None);
         }
-    }
-}
-
-impl Default for SharedReads {
-    fn default() -> Self {
-        Self { shards: std::array::from_fn(|_| Shard::default()), hasher: RandomState::default() }
     }
 }

@@ -81,6 +81,8 @@ pub(crate) trait SpareInstances: Send + Sync {
 }
 
 /// A part of the budget, until this is dropped. Drop it after what it stands for.
+#[derive(derive_more::Debug)]
+#[debug("Share({purpose:?}, {amount:?})")]
 pub(crate) struct Share {
     budget: &'static ProcessBudget,
     purpose: Purpose,
@@ -310,12 +312,6 @@ impl Drop for Share {
             state.ledger.book(self.purpose, |held| held - self.amount);
             self.budget.settle(state);
         }
-    }
-}
-
-impl std::fmt::Debug for Share {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Share").field(&self.purpose).field(&self.amount).finish()
     }
 }
 

@@ -1,6 +1,5 @@
 //! The state of one held lock, shared by its guard and the watchdog: until when it is held, when it is renewed, and how it ends.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -31,6 +30,8 @@ use crate::util::{self, schedule::ScheduleEntry};
 const LATE_GRANT: Duration = Duration::from_secs(10);
 
 /// A lock that is or was held.
+#[derive(derive_more::Debug)]
+#[debug("HeldState(lock: {:?}, fence: {fence:?}, lost: {:?})", lock.name(), { self.state().lost })]
 pub(in crate::lock) struct HeldState {
     pub(in crate::lock) shared: Arc<Shared>,
     pub(in crate::lock) lock: LockKeys,
@@ -578,15 +579,4 @@ impl HeldState {
 /// Why the store no longer has a token.
 pub(in crate::lock) fn loss_reason(lease: &Lease, now: Instant) -> LossReason {
     if lease.is_over(now) { LossReason::Expired } else { LossReason::Gone }
-}
-
-impl fmt::Debug for HeldState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lost = self.state().lost;
-        f.debug_struct("HeldState")
-            .field("lock", &self.lock.name())
-            .field("fence", &self.fence)
-            .field("lost", &lost)
-            .finish_non_exhaustive()
-    }
 }

@@ -3,6 +3,7 @@
 
 use std::sync::LazyLock;
 
+use strum::{IntoStaticStr, VariantArray};
 use tokio::time::Instant;
 
 use super::supervisor::Deadline;
@@ -16,7 +17,8 @@ use crate::telemetry::recorders::to_recorders;
 const REFUSALS: &str = "bellwether_guest_refusals_total";
 
 /// The limit that has refused a call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub(crate) enum Reason {
     HttpConcurrency,
     Calls,
@@ -29,40 +31,12 @@ pub(crate) enum Reason {
     Closed,
 }
 
-impl Reason {
-    const ALL: [Self; 9] = [
-        Self::HttpConcurrency,
-        Self::Calls,
-        Self::Overload,
-        Self::ReserveInstances,
-        Self::ProcessBudget,
-        Self::ProcessorTime,
-        Self::Depth,
-        Self::NotPolled,
-        Self::Closed,
-    ];
-
-    fn label(self) -> &'static str {
-        match self {
-            Self::HttpConcurrency => "http_concurrency",
-            Self::Calls => "calls",
-            Self::Overload => "overload",
-            Self::ReserveInstances => "reserve_instances",
-            Self::ProcessBudget => "process_budget",
-            Self::ProcessorTime => "processor_time",
-            Self::Depth => "depth",
-            Self::NotPolled => "not_polled",
-            Self::Closed => "closed",
-        }
-    }
-}
-
 /// Each reason begins at 0, so that a rate shows its first refusal.
 pub(crate) fn describe() {
     to_recorders! {
         describe_counter!(REFUSALS, Unit::Count, "calls of guests that were refused before they ran");
-        for reason in Reason::ALL {
-            counter!(REFUSALS, "reason" => reason.label()).increment(0);
+        for reason in Reason::VARIANTS {
+            counter!(REFUSALS, "reason" => <&str>::from(reason)).increment(0);
         }
     }
 }
@@ -106,7 +80,7 @@ impl Refusal {
             Limit::Response | Limit::Patience => "http_response",
         };
         let error = GuestError::Overloaded { guest: guest.to_owned(), setting, clients_give_up: limit == Limit::Patience };
-        account.inspect(|account| account.count_refusal(Reason::Overload.label()));
+        account.inspect(|account| account.count_refusal(Reason::Overload.into()));
         Self { reason: Reason::Overload, error }.report(account.and_then(Account::label), guest, reporting)
     }
 
@@ -143,7 +117,7 @@ impl Refusal {
     /// Counts and logs it. A flood gets one line in 10 s for each tenant and reason.
     pub(super) fn report(self, tenant: Option<&str>, guest: &str, reporting: Reporting) -> Self {
         static MENTIONED: LazyLock<MentionedNames> = LazyLock::new(MentionedNames::default);
-        let reason = self.reason.label();
+        let reason = <&str>::from(self.reason);
         if reporting != Reporting::Nothing {
             to_recorders!(counter!(REFUSALS, "reason" => reason).increment(1));
         }
@@ -180,7 +154,7 @@ mod tests {
             }
         });
         let (counts, lines) = (recorder.all(), log.take("refused"));
-        assert_eq!((counts["refusals_total reason=reserve_instances"].0, counts.len()), (200, Reason::ALL.len()));
+        assert_eq!((counts["refusals_total reason=reserve_instances"].0, counts.len()), (200, Reason::VARIANTS.len()));
         assert!(matches!(&lines[..], [line] if line.contains("floods") && line.contains("`reserve_instances`")), "{lines:?}");
     }
 }

@@ -145,7 +145,9 @@ impl Allowance {
 }
 
 /// JSON whose memory counts for a tenant.
+#[derive(derive_more::AsRef)]
 pub(crate) struct CountedJson {
+    #[as_ref([u8])]
     pub(super) text: Vec<u8>,
     pub(super) allowance: Allowance,
 }
@@ -194,11 +196,5 @@ impl io::Write for CountedJson {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl AsRef<[u8]> for CountedJson {
-    fn as_ref(&self) -> &[u8] {
-        &self.text
     }
 }

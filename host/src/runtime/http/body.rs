@@ -175,6 +175,8 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
 }
 
 /// The body of a response.
+#[derive(derive_more::Debug)]
+#[debug("ResponseBody")]
 pub struct ResponseBody(Source);
 
 #[allow(clippy::large_enum_variant, reason = "most bodies are those of guests, and a box would cost each an allocation")]
@@ -306,11 +308,5 @@ impl Body for ResponseBody {
             Source::Host(text) => text.size_hint(),
             Source::Guest(body) => body.left.map_or_default(SizeHint::with_exact),
         }
-    }
-}
-
-impl std::fmt::Debug for ResponseBody {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ResponseBody").finish_non_exhaustive()
     }
 }

@@ -86,7 +86,8 @@ pub use plugin::PluginErr;
 const ENDING: Duration = Duration::from_secs(2);
 
 /// A component that handles HTTP requests, or a [plugin](super::Plugin::http) whose functions they call. Clones share the code and the limits.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("HttpGuest(name: {:?}, limits: {:?})", self.name(), self.limits())]
 pub struct HttpGuest(Arc<Shared>);
 
 /// Behind one pointer, because each request needs a clone.
@@ -462,12 +463,6 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let guest = self.clone();
         Box::pin(async move { Ok(guest.handle(request).await) })
-    }
-}
-
-impl std::fmt::Debug for HttpGuest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("HttpGuest").field("name", &self.name()).field("limits", &self.limits()).finish_non_exhaustive()
     }
 }
 

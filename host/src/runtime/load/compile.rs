@@ -15,6 +15,8 @@ use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits};
 /// Compiles guests and stages for the code cache of a [`RuntimeBuilder`]: see [`RuntimeBuilder::compiler`].
 ///
 /// Code is found again by the same version of this library on processors with the same instructions.
+#[derive(derive_more::Debug)]
+#[debug("Compiler({:?})", self.guests.cache())]
 pub struct Compiler {
     guests: Code,
     stages: StageEngine,
@@ -102,11 +104,5 @@ impl Compiler {
         }
         let why = format!("has not kept the code of {name:?}: make room on its disk, make it writable, or raise `cache_size`");
         Err(Invalid::Config { what: "the code cache".to_owned(), why }.into())
-    }
-}
-
-impl std::fmt::Debug for Compiler {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Compiler").field("code_cache", &self.guests.cache()).finish_non_exhaustive()
     }
 }

@@ -51,14 +51,9 @@ pub(crate) struct OwnTurns {
     places: LoadPermits,
 }
 
-#[derive(Debug)]
+#[derive(Debug, educe::Educe)]
+#[educe(Default(expression = Self(Semaphore::new(PLACES))))]
 struct LoadPermits(Semaphore);
-
-impl Default for LoadPermits {
-    fn default() -> Self {
-        Self(Semaphore::new(PLACES))
-    }
-}
 
 struct SharedBytes(Arc<OnceLock<Bytes>>);
 

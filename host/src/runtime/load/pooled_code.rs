@@ -72,16 +72,14 @@ struct GuestPool {
 }
 
 /// The copy of a build for one pool, once it has one.
+#[derive(educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(crate) struct PooledBuild<E> {
+    #[educe(Default = OnceLock::new())]
     copy: OnceLock<Arc<Build<E>>>,
     /// When the period began or will begin, and the starts in it.
+    #[educe(Default = Mutex::new((Instant::now(), 0)))]
     starts: Mutex<(Instant, u32)>,
-}
-
-impl<E> Default for PooledBuild<E> {
-    fn default() -> Self {
-        Self { copy: OnceLock::new(), starts: Mutex::new((Instant::now(), 0)) }
-    }
 }
 
 impl<E> PooledBuild<E> {

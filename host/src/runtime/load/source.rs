@@ -1,6 +1,5 @@
 //! Where a component comes from, and the check of its pin.
 
-use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 use std::panic::AssertUnwindSafe;
@@ -16,11 +15,14 @@ use crate::files::limited_read;
 use crate::oci::{Reference, Registries};
 
 /// A component: a file, a [reference](Reference) to one in a registry, or bytes with a name for errors.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug, derive_more::From)]
 pub enum Wasm {
     /// The component in this file, or in a registry if the path begins with `oci://`.
+    #[debug("File({})", _0.display())]
+    #[from(&Path, PathBuf, &PathBuf, &str, String)]
     File(PathBuf),
     /// A component in memory.
+    #[debug("Bytes({name}, {} bytes)", bytes.len())]
     Bytes {
         /// The name in errors.
         name: String,
@@ -80,26 +82,6 @@ fn read_file(path: &Path, max: u64) -> Result<Vec<u8>, String> {
         None => Err(too_large(file.metadata().ok().map(|file| file.len()).filter(|size| *size > max), max)),
     }
 }
-
-impl fmt::Debug for Wasm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => write!(f, "File({})", path.display()),
-            Self::Bytes { name, bytes } => write!(f, "Bytes({name}, {} bytes)", bytes.len()),
-        }
-    }
-}
-
-macro_rules! from_paths {
-    ($($path:ty),*) => {$(
-        impl From<$path> for Wasm {
-            fn from(path: $path) -> Self {
-                Self::File(path.into())
-            }
-        }
-    )*};
-}
-from_paths!(&Path, PathBuf, &PathBuf, &str, String);
 
 impl From<&Reference> for Wasm {
     fn from(reference: &Reference) -> Self {
@@ -191,7 +173,8 @@ impl<T: Into<Wasm>> From<T> for ComponentSource {
 }
 
 /// A component in memory that has passed the check of its pin. It can be loaded without being read again.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("FetchedComponent(name: {name:?}, digest: {digest:?})")]
 pub struct FetchedComponent {
     pub(crate) name: String,
     pub(crate) bytes: Bytes,
@@ -229,11 +212,5 @@ impl FetchedComponent {
 impl From<FetchedComponent> for Wasm {
     fn from(component: FetchedComponent) -> Self {
         Self::named(component.name, component.bytes)
-    }
-}
-
-impl fmt::Debug for FetchedComponent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FetchedComponent").field("name", &self.name).field("digest", &self.digest).finish_non_exhaustive()
     }
 }

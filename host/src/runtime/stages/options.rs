@@ -1,6 +1,7 @@
 //! The options with which a stage is registered.
 
 use crate::runtime::{StageLimits, StageSettings};
+use crate::util::setters;
 
 /// The options of a stage that is a component.
 ///
@@ -53,28 +54,11 @@ impl StageOptions {
         }
     }
 
-    /// Sets the limits.
-    pub fn limits(self, limits: StageLimits) -> Self {
-        Self { limits, ..self }
-    }
-
-    /// Gives it settings.
-    pub fn settings(self, settings: StageSettings) -> Self {
-        Self { settings, ..self }
-    }
-
-    /// Names the format. Builds with the same name read each other's entries.
-    pub fn format(self, name: impl Into<String>) -> Self {
-        Self { format: Some(name.into()), ..self }
-    }
-
-    /// Sets whether all tenants use the same instances.
-    pub fn shared(self, shared: bool) -> Self {
-        Self { shared, ..self }
-    }
-
-    /// Sets whether caches that choose no stage use this one.
-    pub fn by_default(self, by_default: bool) -> Self {
-        Self { by_default, ..self }
+    setters! {
+        limits: StageLimits,
+        settings: StageSettings,
+        format: impl Into<String> => Some,
+        shared: bool,
+        by_default: bool,
     }
 }

@@ -56,7 +56,8 @@ const PENDING_FILLS: Duration = Duration::from_secs(1);
 /// assert_eq!(tenant.delete_data().await?, 1);
 /// # Ok(()) }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Tenant(id: {:?}, prefix: {:?})", self.id(), self.prefix().as_str())]
 pub struct Tenant {
     pub(super) runtime: Arc<Inner>,
     pub(super) state: Arc<TenantState>,
@@ -455,10 +456,4 @@ fn whole_prefix(runtime: &Inner, policy: &GuestPolicy) -> Result<Prefix, Error> 
 
 fn invalid_prefix(tenant: &str, why: String) -> Error {
     Invalid::TenantSetting { tenant: tenant.to_owned(), setting: "prefix", why }.into()
-}
-
-impl std::fmt::Debug for Tenant {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Tenant").field("id", &self.id()).field("prefix", &self.prefix().as_str()).finish_non_exhaustive()
-    }
 }

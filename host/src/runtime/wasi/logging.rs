@@ -13,10 +13,11 @@ use crate::runtime::instance::state::Host;
 /// The names of the interface.
 pub(crate) const INTERFACES: [&str; 2] = ["wasi:logging/logging@0.1.0-draft", "wasi:logging/logging"];
 
-#[derive(Clone, Copy, ComponentType, Lift)]
+#[derive(Clone, Copy, ComponentType, Lift, strum::Display)]
 #[component(enum)]
 #[repr(u8)]
 #[allow(dead_code, reason = "only guests create levels")]
+#[strum(serialize_all = "UPPERCASE")]
 enum Level {
     #[component(name = "trace")]
     Trace,
@@ -32,25 +33,12 @@ enum Level {
     Critical,
 }
 
-impl Level {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Trace => "TRACE",
-            Self::Debug => "DEBUG",
-            Self::Info => "INFO",
-            Self::Warn => "WARN",
-            Self::Error => "ERROR",
-            Self::Critical => "CRITICAL",
-        }
-    }
-}
-
 pub(crate) fn add_to_linker(linker: &mut Linker<Host>, name: &str) -> wasmtime::Result<()> {
     linker.instance(name)?.func_wrap_async("log", |store, message| Box::new(log(store, message)))
 }
 
 async fn log(mut store: StoreContextMut<'_, Host>, (level, context, message): (Level, String, String)) -> wasmtime::Result<()> {
-    let line = format!("{} {context}{}{message}\n", level.name(), if context.is_empty() { "" } else { ": " });
+    let line = format!("{level} {context}{}{message}\n", if context.is_empty() { "" } else { ": " });
     let stderr = store.data_mut().cli().get_stderr()?;
     let mut stderr = store.data_mut().ctx().table.delete(stderr)?;
     // The function has no way to report that the reader has gone, or that the quota is spent.

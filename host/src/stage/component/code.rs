@@ -12,6 +12,8 @@ use crate::component_info::ComponentDigest;
 use crate::engine::CompiledComponent;
 
 /// The code for one wasmtime engine.
+#[derive(derive_more::Debug)]
+#[debug("Code")]
 pub(super) struct Code {
     pub(super) component: CompiledComponent,
     pub(super) digest: ComponentDigest,
@@ -46,11 +48,5 @@ impl Drop for Code {
         if let Some(images) = &self.images {
             images.fetch_sub(self.memories, Relaxed);
         }
-    }
-}
-
-impl std::fmt::Debug for Code {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Code").finish_non_exhaustive()
     }
 }

@@ -25,20 +25,16 @@ use crate::util::lock;
 const MAX_IMAGES: usize = 128;
 
 /// The settings of a [`StageEngine`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, educe::Educe)]
+#[educe(Default)]
 pub struct StageEngineOptions {
     /// Where compiled code is kept between starts. In the user's cache directory by default.
     pub code_cache: CodeCache,
     /// The number of instances, of all [fresh](StageLimits::fresh) stages together, for which address space is reserved. They start
     /// several times as fast as further ones. Each reservation takes some 8 GiB of addresses, and keeps up to 1 MiB of memory
     /// after its use. 256 by default, 0 for none.
+    #[educe(Default = 256)]
     pub reserved: u32,
-}
-
-impl Default for StageEngineOptions {
-    fn default() -> Self {
-        Self { code_cache: CodeCache::default(), reserved: 256 }
-    }
 }
 
 /// Loads stages. Cheap to clone. One engine is enough for a program.

@@ -62,37 +62,30 @@ pub use settings::StageSettings;
 pub use stage_component::StageComponent;
 
 /// The limits of one stage component.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, educe::Educe)]
+#[educe(Default)]
 pub struct StageLimits {
     /// The longest time for one call, and for starting an instance. At least 1 ms, and enforced within some 10 ms. 1 s by default.
+    #[educe(Default = Duration::from_secs(1))]
     pub deadline: Duration,
     /// How long a call waits while all instances of its tenant are busy. 1 s by default.
+    #[educe(Default = Duration::from_secs(1))]
     pub wait: Duration,
     /// The memory of one instance, in bytes. 64 MiB by default.
+    #[educe(Default = 64 << 20)]
     pub memory: u64,
     /// The elements of all tables of one instance together. 100,000 by default.
+    #[educe(Default = 100_000)]
     pub table: usize,
     /// The output of one call, in bytes. 17 MiB by default, because a compressor can make the largest value a little longer.
+    #[educe(Default = 17 << 20)]
     pub output: u64,
     /// The largest number of instances at once for each tenant, at least 1. 8 by default.
+    #[educe(Default = 8)]
     pub instances: usize,
     /// Whether each call gets a new instance, so that no data can pass from one call to the next. This takes some ten microseconds for each
     /// call. False by default.
     pub fresh: bool,
-}
-
-impl Default for StageLimits {
-    fn default() -> Self {
-        Self {
-            deadline: Duration::from_secs(1),
-            wait: Duration::from_secs(1),
-            memory: 64 << 20,
-            table: 100_000,
-            output: 17 << 20,
-            instances: 8,
-            fresh: false,
-        }
-    }
 }
 
 impl StageLimits {

@@ -3,7 +3,6 @@
 //! A stage is supposed to be pure, but nothing prevents it from keeping what it was called with. So an instance never leaves its pool.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, Weak};
 
@@ -21,6 +20,8 @@ use crate::error::StageFault;
 use crate::util::lock;
 
 /// It outlasts the builds of its stage, so that a call need not look it up.
+#[derive(derive_more::Debug)]
+#[debug("Pool({name:?})")]
 pub(super) struct Pool {
     /// The account that pays for the instances, and with which they end.
     pub(super) owner: Option<Arc<Account>>,
@@ -188,11 +189,5 @@ impl<P: Deref<Target = Pool>> Drop for Lease<P> {
         if !self.passed_on {
             self.pool.give_back(self.instance.take());
         }
-    }
-}
-
-impl fmt::Debug for Pool {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pool").field("name", &self.name).finish_non_exhaustive()
     }
 }

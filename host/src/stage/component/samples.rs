@@ -1,6 +1,5 @@
 //! Some inputs that a build has stored or read, with which [its successor is tried](super::succession).
 
-use std::fmt;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
@@ -16,7 +15,8 @@ const MAX_LARGE: usize = 256 << 10;
 
 /// The length of an input chooses its place, so that values of different shapes are kept. The first input keeps the place. Later calls
 /// therefore neither allocate nor write to memory that threads share.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Samples")]
 pub(super) struct Samples([OnceLock<Bytes>; SMALL + 1]);
 
 impl Samples {
@@ -31,12 +31,5 @@ impl Samples {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Bytes> {
         self.0.iter().filter_map(OnceLock::get)
-    }
-}
-
-/// Shows no values.
-impl fmt::Debug for Samples {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Samples").finish_non_exhaustive()
     }
 }

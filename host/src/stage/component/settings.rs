@@ -1,7 +1,6 @@
 //! The settings that a stage gets when an instance of it starts.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -18,8 +17,9 @@ use bytes::Bytes;
 /// let settings = StageSettings::default().text("level", "3").file("dictionary", "packages.dict");
 /// assert_eq!(format!("{settings:?}"), r#"{"dictionary", "level"}"#);
 /// ```
-#[derive(Clone, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default, derive_more::Debug)]
 #[must_use = "settings do nothing until a stage is loaded with them"]
+#[debug("{:?}", _0.keys())]
 pub struct StageSettings(BTreeMap<String, Source>);
 
 #[derive(Clone, PartialEq, Eq)]
@@ -29,7 +29,8 @@ enum Source {
 }
 
 /// Settings as a stage gets them: sorted by their names, and with the bytes of their files.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{:?}", _0.iter().map(|(name, _)| name).collect::<Vec<_>>())]
 pub(crate) struct LoadedSettings(pub(super) Vec<(String, Bytes)>);
 
 impl StageSettings {
@@ -105,18 +106,6 @@ fn read_at_most(path: &Path, most: usize) -> std::io::Result<Bytes> {
 impl From<LoadedSettings> for StageSettings {
     fn from(loaded: LoadedSettings) -> Self {
         Self(loaded.0.into_iter().map(|(name, bytes)| (name, Source::Bytes(bytes))).collect())
-    }
-}
-
-impl fmt::Debug for StageSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
-    }
-}
-
-impl fmt::Debug for LoadedSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.iter().map(|(name, _)| name)).finish()
     }
 }
 

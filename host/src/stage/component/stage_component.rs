@@ -1,6 +1,5 @@
 //! A component as the stages of a cache.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -193,7 +192,8 @@ fn with_settings(format: Digest, stage: &Blueprint) -> Digest {
 }
 
 /// A component as the implementation of a trait. Only created for traits whose interface the component exports.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Component({:?})", self.stage.name)]
 struct Component {
     stage: StageComponent,
     caller: Caller,
@@ -230,12 +230,6 @@ impl Component {
             bound.caller.pool = bound.stage.pools.of_name(tenant);
         }
         Some(Arc::new(bound))
-    }
-}
-
-impl fmt::Debug for Component {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Component").field(&self.stage.name).finish()
     }
 }
 

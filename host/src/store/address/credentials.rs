@@ -2,7 +2,6 @@
 
 use std::error::Error as StdError;
 use std::ffi::OsString;
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +16,9 @@ use futures_util::future::{BoxFuture, FutureExt};
 ///
 /// let token = Credentials::new("ey…").with_user("app").valid_for(Duration::from_secs(900));
 /// ```
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
 #[must_use]
+#[debug("Credentials(user: {user:?}, valid_for: {valid_for:?})")]
 pub struct Credentials {
     user: Option<String>,
     pub(in crate::store) password: String,
@@ -49,12 +49,6 @@ impl Credentials {
     }
 }
 
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("user", &self.user).field("valid_for", &self.valid_for).finish_non_exhaustive()
-    }
-}
-
 /// A source of credentials. It is read at each login, so a password can change while a program runs.
 ///
 /// A store logs in once per connection: to a server, to each node of a cluster, and to Sentinels. Reading the credentials counts towards the
@@ -73,18 +67,20 @@ impl fmt::Debug for Credentials {
 /// });
 /// let store = StoreBuilder::new("rediss://cache.example.com").credentials(cloud);
 /// ```
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 #[must_use]
 pub struct CredentialsProvider(pub(in crate::store) Source);
 
 /// The kinds of sources.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "nobody else logs in"))]
 pub(in crate::store) enum Source {
     Fixed(Credentials),
     File(PathBuf),
+    /// The arguments may contain a secret.
+    #[debug("Command({:?})", _0.first())]
     Command(Vec<OsString>),
-    Function(Function),
+    Function(#[debug(skip)] Function),
 }
 
 pub(in crate::store) type Function =
@@ -121,18 +117,6 @@ impl CredentialsProvider {
 impl From<Credentials> for CredentialsProvider {
     fn from(credentials: Credentials) -> Self {
         Self(Source::Fixed(credentials))
-    }
-}
-
-impl fmt::Debug for CredentialsProvider {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Source::Fixed(credentials) => credentials.fmt(f),
-            Source::File(path) => f.debug_tuple("PasswordFile").field(path).finish(),
-            // The arguments may contain a secret.
-            Source::Command(words) => f.debug_tuple("PasswordCommand").field(&words.first()).finish(),
-            Source::Function(_) => f.write_str("Function"),
-        }
     }
 }
 

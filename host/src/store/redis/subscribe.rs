@@ -5,7 +5,6 @@
 //! node, and ends when nobody watches any longer. It runs in the store's home, and moves with that.
 
 use std::collections::HashMap;
-use std::fmt;
 use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -42,7 +41,8 @@ const REDIRECTIONS: usize = 4;
 const STEP_BACK: &str = "step-back";
 
 /// The subscriptions of a store. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Subscriptions({:?})", self.0.topology)]
 pub(super) struct Subscriptions(Arc<Inner>);
 
 struct Inner {
@@ -360,11 +360,5 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, socket: &Socket) {
         // request, so the connection cannot be used any longer.
         PushKind::Unsubscribe | PushKind::SUnsubscribe if matches!(*topic.state.borrow(), State::Subscribed) => socket.close(),
         _ => {}
-    }
-}
-
-impl fmt::Debug for Subscriptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Subscriptions").field("topology", &self.0.topology).finish_non_exhaustive()
     }
 }

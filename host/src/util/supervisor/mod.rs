@@ -3,7 +3,6 @@
 //! The future stays on its caller's runtime, so a healthy call needs no second thread and no allocation. The supervisor's own task runs
 //! on a runtime that does not depend on the caller, and only looks at the [`Roster`] a few times a second.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::mem::DropGuard;
 use std::pin::{Pin, pin};
@@ -50,6 +49,9 @@ pub(crate) trait Duty: Sized + Send + 'static {
 }
 
 /// Clones share their futures.
+#[derive(derive_more::Debug, educe::Educe)]
+#[debug("Supervisor")]
+#[educe(Clone(bound(false)))]
 pub(crate) struct Supervisor<D>(Arc<Mutex<State<D>>>);
 
 struct State<D> {
@@ -67,6 +69,9 @@ pub(crate) struct Supervised<D: Duty> {
 }
 
 /// Lets others change how a future is supervised.
+#[derive(derive_more::Debug, educe::Educe)]
+#[debug("Ticket({number:?})")]
+#[educe(Clone(bound(false)))]
 pub(crate) struct Ticket<D> {
     supervisor: Supervisor<D>,
     number: u64,
@@ -270,29 +275,5 @@ impl<D> Drop for Ticks<D> {
 impl<D> Default for Supervisor<D> {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(State { roster: Roster::default(), ticking: Vec::new() })))
-    }
-}
-
-impl<D> Clone for Supervisor<D> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-impl<D> Clone for Ticket<D> {
-    fn clone(&self) -> Self {
-        Self { supervisor: self.supervisor.clone(), number: self.number }
-    }
-}
-
-impl<D> fmt::Debug for Supervisor<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Supervisor").finish_non_exhaustive()
-    }
-}
-
-impl<D> fmt::Debug for Ticket<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Ticket").field(&self.number).finish()
     }
 }

@@ -25,6 +25,8 @@ const TAKE_OVERS: usize = 256;
 const ROOM: usize = 1024;
 
 /// The supervised futures, by their numbers.
+#[derive(educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(super) struct Roster<D> {
     entries: HashMap<u64, Entry<D>>,
     pub(super) next_number: u64,
@@ -169,12 +171,6 @@ impl<D> Roster<D> {
     pub(super) fn forget_dropped(&mut self, runtime: Id) -> Vec<Entry<D>> {
         let dropped = self.entries.extract_if(|_, entry| entry.runtime == runtime && entry.phase == Phase::Dropped);
         dropped.map(|(_, entry)| entry).collect()
-    }
-}
-
-impl<D> Default for Roster<D> {
-    fn default() -> Self {
-        Self { entries: HashMap::default(), next_number: 0, late_polls: 0, prompt_polls: 0 }
     }
 }
 

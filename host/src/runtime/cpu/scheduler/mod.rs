@@ -87,6 +87,8 @@ pub(crate) struct GuestQueue {
 }
 
 /// How the scheduler treats a call.
+#[derive(educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(crate) struct Treatment<T> {
     pub(crate) limits: TimeLimits<tokio::time::Instant>,
     /// Only an HTTP request has a client that can change.
@@ -102,19 +104,6 @@ pub(crate) struct Treatment<T> {
 
 /// Reports a refusal for a tenant and a guest, and makes the result of the call.
 pub(crate) type Refuse<T> = Box<dyn FnOnce(Option<&Account>, &str) -> T + Send>;
-
-impl<T> Default for Treatment<T> {
-    fn default() -> Self {
-        Self {
-            limits: TimeLimits::default(),
-            attendance: None,
-            route: Route::default(),
-            is_awaited: false,
-            may_hold_locks: false,
-            refusal: None,
-        }
-    }
-}
 
 impl GuestQueue {
     pub(super) fn of(account: &Arc<Account>, name: &str) -> Self {

@@ -2,7 +2,6 @@
 //!
 //! The layer is applied once, so that its state is that of the whole runtime. Each request brings its guest's rights along.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Once, Weak};
@@ -82,6 +81,8 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> Service<Requ
 }
 
 /// The platform's service. It must not cost the builder its unwind safety.
+#[derive(derive_more::Debug)]
+#[debug("PlatformLayer")]
 pub(crate) struct PlatformLayer(AssertUnwindSafe<Box<dyn Fn(Request<WasiBody>) -> Answer + Send + Sync>>);
 
 impl PlatformLayer {
@@ -139,12 +140,6 @@ impl PlatformLayer {
         }
         let first_byte = options.first_byte_timeout.map(|time| after(Instant::now(), time));
         Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(open), first_byte, options.between_bytes_timeout)))
-    }
-}
-
-impl fmt::Debug for PlatformLayer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PlatformLayer")
     }
 }
 

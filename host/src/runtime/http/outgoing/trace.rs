@@ -1,6 +1,5 @@
 //! The span of a guest's request, and the headers that carry its trace to the next service.
 
-use std::fmt;
 use std::panic::AssertUnwindSafe;
 
 use http::{HeaderMap, Request, Response, Uri};
@@ -13,6 +12,8 @@ use crate::spans::http::{REDACTED, method_names, protocol_version, redacted_quer
 use crate::spans::{self, step_span};
 
 /// The platform's function that adds the headers. It must not cost the builder its unwind safety.
+#[derive(derive_more::Debug)]
+#[debug("TraceHeaders")]
 pub(crate) struct TraceHeaders(AssertUnwindSafe<Box<AddHeaders>>);
 
 type AddHeaders = dyn Fn(&mut HeaderMap) + Send + Sync;
@@ -24,12 +25,6 @@ impl TraceHeaders {
 
     pub(super) fn add(&self, span: &Span, headers: &mut HeaderMap) {
         span.in_scope(|| (*self.0)(headers));
-    }
-}
-
-impl fmt::Debug for TraceHeaders {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TraceHeaders")
     }
 }
 

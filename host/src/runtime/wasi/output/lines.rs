@@ -1,6 +1,5 @@
 //! Assembles what one instance prints to one stream into whole lines.
 
-use std::fmt;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -30,15 +29,11 @@ pub struct OutputLine<'a> {
 }
 
 /// The platform's function for lines. It must not cost [`super::Capture`] its unwind safety.
+#[derive(derive_more::Debug)]
+#[debug("Receiver")]
 pub(super) struct Receiver(pub(super) AssertUnwindSafe<Box<Receive>>);
 
 type Receive = dyn Fn(&OutputLine<'_>) + Send + Sync;
-
-impl fmt::Debug for Receiver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Receiver")
-    }
-}
 
 /// Where lines go.
 #[derive(Debug)]

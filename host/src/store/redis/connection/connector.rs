@@ -1,6 +1,5 @@
 //! Opens connections to a server, or to the server that the Sentinels name as the primary.
 
-use std::fmt;
 use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -90,11 +89,13 @@ enum Expected {
 }
 
 /// The server to connect to.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 pub(crate) enum Target {
     /// This server.
+    #[display("{_0}")]
     Server(Endpoint),
     /// The primary that these Sentinels know by this name.
+    #[display("the Sentinels or their primary {service:?}")]
     Primary {
         sentinels: Arc<[Endpoint]>,
         service: Arc<str>,
@@ -103,15 +104,6 @@ pub(crate) enum Target {
         /// The latest failover that any Sentinel has reported.
         latest: Arc<AtomicU64>,
     },
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Server(endpoint) => endpoint.fmt(f),
-            Self::Primary { service, .. } => write!(f, "the Sentinels or their primary {service:?}"),
-        }
-    }
 }
 
 /// The login, encryption and limits for servers of one kind.

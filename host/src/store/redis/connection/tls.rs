@@ -23,6 +23,8 @@ use crate::tls::{self, NameCheck, Trust};
 use crate::util::lock;
 
 /// The TLS settings for servers of one kind.
+#[derive(derive_more::Debug)]
+#[debug("TlsConnector({server_name:?})")]
 pub(super) struct TlsConnector {
     settings: Tls,
     /// From the last time that the files could be used.
@@ -97,12 +99,6 @@ impl TlsConnector {
             TlsError::AlertReceived(_) => RequestError::Refused(format!("{endpoint} {remedy} ({why})")),
             _ => RequestError::Unusable(format!("{endpoint} {remedy} ({why})")),
         }
-    }
-}
-
-impl std::fmt::Debug for TlsConnector {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TlsConnector").field("server_name", &self.server_name).finish_non_exhaustive()
     }
 }
 

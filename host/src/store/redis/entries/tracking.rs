@@ -5,7 +5,6 @@
 //! be reported before or after the reply to an earlier request, and a near cache has to handle both.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fmt;
 use std::future::pending;
 use std::mem::DropGuard;
 use std::pin::pin;
@@ -37,7 +36,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(25), Duration::from_
 const REFUSED: Duration = Duration::from_secs(30);
 
 /// The tracked entries of a store. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Tracker({:?})", self.0.topology)]
 pub(crate) struct Tracker(Arc<Inner>);
 
 struct Inner {
@@ -206,12 +206,6 @@ async fn keep_tracking(inner: Arc<Inner>) {
                 pause = PAUSES.1.min(pause * 2);
             }
         }
-    }
-}
-
-impl fmt::Debug for Tracker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tracker").field("topology", &self.0.topology).finish_non_exhaustive()
     }
 }
 

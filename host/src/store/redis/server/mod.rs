@@ -3,7 +3,6 @@
 //! Every connection is opened here, and says whom it has reached before it is used. So all of them lead to the same server, and
 //! move together when the address leads to another. The rules are in [`state`], and the work in the background is in [`probes`].
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
@@ -31,6 +30,8 @@ pub(super) use state::WriteAdmission;
 use state::{Arrival, Condition, ServerState};
 
 /// A server that an address, the Sentinels or a cluster name.
+#[derive(derive_more::Debug)]
+#[debug("Server({connector:?})")]
 pub(crate) struct Server {
     pub(crate) connector: Connector,
     /// How long a reply may take.
@@ -376,11 +377,5 @@ impl Drop for Server {
             metrics::down(server, false);
             tracing::info!(%server, "a server that was down is no longer needed: another has taken over, or the store was closed");
         }
-    }
-}
-
-impl fmt::Debug for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Server").field("connector", &self.connector).finish_non_exhaustive()
     }
 }

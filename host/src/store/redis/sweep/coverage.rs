@@ -113,7 +113,8 @@ impl Coverage {
 const WORDS: usize = (SLOTS / 64) as usize;
 
 /// A set of slots. It never contains numbers beyond the last slot.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{:?}", self.iter().collect::<Vec<_>>())]
 pub(super) struct SlotSet([u64; WORDS]);
 
 impl SlotSet {
@@ -169,12 +170,6 @@ impl FromIterator<u16> for SlotSet {
         let mut set = Self::NONE;
         slots.into_iter().for_each(|slot| set.insert(slot));
         set
-    }
-}
-
-impl std::fmt::Debug for SlotSet {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_set().entries(self.iter()).finish()
     }
 }
 

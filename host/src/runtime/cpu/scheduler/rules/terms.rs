@@ -39,18 +39,13 @@ pub(crate) enum Limit {
 }
 
 /// The time limits of a call, as durations or as instants.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, educe::Educe)]
+#[educe(Default(bound(false)))]
 pub(crate) struct TimeLimits<T = Duration> {
     /// The call has to end by then.
     pub(crate) deadline: Option<T>,
     /// The response to a request has to begin by then.
     pub(crate) response: Option<T>,
-}
-
-impl<T> Default for TimeLimits<T> {
-    fn default() -> Self {
-        Self { deadline: None, response: None }
-    }
 }
 
 impl<T: Ord + Copy> TimeLimits<T> {
