@@ -37,10 +37,10 @@ impl Caches {
 
 /// Passes each method on to that of [`CacheSettings`].
 macro_rules! settings {
-    ($($(#[$attribute:meta])* $name:ident: $value:ty,)+) => {$(
+    ($($(#[$attribute:meta])* $name:ident $(<$item:ident: $bound:path>)?: $value:ty,)+) => {$(
         #[doc = concat!("Sets [`CacheSettings::", stringify!($name), "`].")]
         $(#[$attribute])*
-        pub fn $name(self, $name: $value) -> Self {
+        pub fn $name$(<$item: $bound>)?(self, $name: $value) -> Self {
             Self { settings: self.settings.$name($name), ..self }
         }
     )+};
@@ -84,7 +84,7 @@ impl CacheBuilder {
         stale_if_error: impl Into<Option<Duration>>,
         cache_failures: impl Into<Option<Duration>>,
         version: impl fmt::Display,
-        reads_serializers: impl IntoIterator<Item = impl Into<StageChoice>>,
-        reads_compressors: impl IntoIterator<Item = impl Into<StageChoice>>,
+        reads_serializers<S: Into<StageChoice>>: impl IntoIterator<Item = S>,
+        reads_compressors<S: Into<StageChoice>>: impl IntoIterator<Item = S>,
     }
 }

@@ -156,7 +156,7 @@ impl RuntimeBuilder {
         /// No limit of `memory` counts this stack, and the pool keeps the part that was used. C and Rust have a second stack in their own
         /// memory, whose size their linker sets.
         guest_stack: usize,
-        /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` tenants get a label of their own, and
+        /// Reports the usage of tenants as metrics with the label `tenant`. This many tenants get a label of their own, and
         /// later ones share `other` until one of these is removed. With 0, the default, there are no such metrics.
         tenants_in_metrics: usize,
         /// Sets the limits of the compiler for each guest and stage. Except on Linux, they need [`super::compiler_process`].

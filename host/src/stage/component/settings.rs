@@ -1,6 +1,6 @@
 //! The settings that a stage gets when an instance of it starts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use bytes::Bytes;
 /// ```
 #[derive(Clone, PartialEq, Eq, Default, derive_more::Debug)]
 #[must_use = "settings do nothing until a stage is loaded with them"]
-#[debug("{:?}", _0.keys())]
+#[debug("{:?}", _0.keys().collect::<BTreeSet<_>>())]
 pub struct StageSettings(BTreeMap<String, Source>);
 
 #[derive(Clone, PartialEq, Eq)]
@@ -30,7 +30,7 @@ enum Source {
 
 /// Settings as a stage gets them: sorted by their names, and with the bytes of their files.
 #[derive(Clone, derive_more::Debug)]
-#[debug("{:?}", _0.iter().map(|(name, _)| name).collect::<Vec<_>>())]
+#[debug("{:?}", _0.iter().map(|(name, _)| name).collect::<BTreeSet<_>>())]
 pub(crate) struct LoadedSettings(pub(super) Vec<(String, Bytes)>);
 
 impl StageSettings {
