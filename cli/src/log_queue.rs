@@ -13,7 +13,7 @@ const MAX_BYTES: usize = 16 << 20;
 /// A line counts for at least this much. So the limit of lines, which tracing-appender has, is never reached.
 const LEAST_LINE: usize = 256;
 
-/// How long the program waits for a reader of the log, before it takes the log for unread.
+/// The longest wait for the queue to empty. It may never do so while other threads log.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Clones share the queue.
@@ -26,8 +26,7 @@ pub(crate) struct LogQueue {
 #[derive(Default)]
 struct Backlog {
     bytes: AtomicUsize,
-    /// Whether a wait for `emptied` has timed out.
-    is_unread: Mutex<bool>,
+    waiters: Mutex<()>,
     emptied: Condvar,
 }
 
@@ -48,12 +47,11 @@ impl LogQueue {
         }
     }
 
-    /// Waits until the lines are written. A log that nobody reads delays the program only once.
+    /// Blocks the thread until the lines are written, or for [`PATIENCE`].
     pub(crate) fn wait_until_written(&self) {
-        let Backlog { bytes, is_unread, emptied } = &*self.backlog;
-        let is_due = |is_unread: &mut bool| !*is_unread && bytes.load(Relaxed) > 0;
-        if let Ok(Ok((mut is_unread, wait))) = is_unread.lock().map(|guard| emptied.wait_timeout_while(guard, PATIENCE, is_due)) {
-            *is_unread |= wait.timed_out();
+        let Backlog { bytes, waiters, emptied } = &*self.backlog;
+        if let Ok(waiters) = waiters.lock() {
+            drop(emptied.wait_timeout_while(waiters, PATIENCE, |()| bytes.load(Relaxed) > 0));
         }
     }
 }
@@ -81,7 +79,7 @@ impl<W: Write> Write for Written<W> {
         let size = line.len().max(LEAST_LINE);
         if self.backlog.bytes.fetch_sub(size, Relaxed) == size {
             // A waiter has the mutex between its check and its sleep.
-            drop(self.backlog.is_unread.lock());
+            drop(self.backlog.waiters.lock());
             self.backlog.emptied.notify_all();
         }
         written.map(|()| line.len())
@@ -118,8 +116,7 @@ mod tests {
         let (reader, writer) = io::pipe()?;
         let (queue, _written) = LogQueue::start("test", writer);
         queue.push(&vec![0; LONG_LINE]);
-        // At a second each, these would outlast the test's timeout.
-        (0..100_000).for_each(|_| queue.wait_until_written());
+        queue.wait_until_written();
         assert_eq!(queue.backlog.bytes.load(Relaxed), LONG_LINE);
         drop(reader);
         Ok(())

@@ -4,11 +4,12 @@
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use bellwether::printable;
 use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use rustix::fs::fstat;
 use tracing::Level;
 use tracing::field::Field;
 use tracing_appender::non_blocking::WorkerGuard;
@@ -36,14 +37,22 @@ const MAX_FIELD: usize = 16_000;
 /// # Errors
 /// If stdout cannot be written to. A reader that has closed the pipe (`| head`) is no error.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
-    // A terminal shows both streams, and the thread for stderr can be late.
-    if let Some(stderr) = STDERR.get() {
-        stderr.wait_until_written();
-    }
+    wait_for_notes();
     let mut stdout = io::stdout().lock();
     match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
         Err(why) if why.kind() != io::ErrorKind::BrokenPipe => Err(Failure::system("cannot write to standard output", &why)),
         _ => Ok(()),
+    }
+}
+
+/// Keeps the order of stderr and stdout if they are one terminal, pipe or file. A separate stderr that nobody reads delays nothing.
+pub(crate) fn wait_for_notes() {
+    static IS_SHARED: LazyLock<bool> = LazyLock::new(|| {
+        let [stdout, stderr] = [fstat(io::stdout()), fstat(io::stderr())].map(|file| file.map(|file| (file.st_dev, file.st_ino)));
+        stdout == stderr
+    });
+    if let Some(stderr) = STDERR.get().filter(|_| *IS_SHARED) {
+        stderr.wait_until_written();
     }
 }
 

@@ -212,6 +212,7 @@ fn pass_on(token: &str, fence: u64, file: Option<TokenFile>) -> Result<u8, Failu
 
 /// Prints a token. Unlike with other results, a closed pipe is a failure, as nobody could release the lock.
 fn print(token: &str) -> Result<(), Failure> {
+    output::wait_for_notes();
     let mut stdout = io::stdout().lock();
     let printed = writeln!(stdout, "{token}").and_then(|()| stdout.flush());
     printed.map_err(|why| Failure::system("cannot write the token to standard output", &why))

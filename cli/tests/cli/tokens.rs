@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use crate::lock::lock;
-use crate::support::{bellwether, has, on, redis};
+use crate::support::{bellwether, has, on, redis, shell};
 
 #[test]
 fn token_extends_and_releases_the_lock() {
@@ -30,6 +30,21 @@ fn token_extends_and_releases_the_lock() {
     assert_eq!(with(new.trim(), &["release", "deploy"]), (Some(0), String::new(), String::new()));
     assert!(!has(&redis, "deploy"));
     assert!(on(store, &["release", "deploy"]).failed(2).contains("BELLWETHER_TOKEN"));
+}
+
+#[test]
+fn token_and_fence_follow_the_earlier_log_on_a_shared_stream() {
+    let (redis, directory) = (redis(), tempfile::tempdir().unwrap());
+    // Another thread writes the log, and is late in only some runs.
+    for run in 0..40 {
+        let file = if run % 2 == 0 { String::new() } else { format!("--token-file token-{run}") };
+        let mut acquire = shell(&format!("bellwether acquire lock-{run} --lease 1m -vv {file} 2>&1"));
+        let output = acquire.env("BELLWETHER_STORE", redis.url()).current_dir(&directory).output().unwrap();
+        let printed = String::from_utf8(output.stdout).unwrap();
+        let logged = printed.lines().position(|line| line.contains("acquired"));
+        let result = printed.lines().position(|line| !line.contains(' '));
+        assert!(logged.is_some() && logged < result, "{printed}");
+    }
 }
 
 #[test]
