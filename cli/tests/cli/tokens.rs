@@ -35,8 +35,8 @@ fn token_extends_and_releases_the_lock() {
 #[test]
 fn token_and_fence_follow_the_earlier_log_on_a_shared_stream() {
     let (redis, directory) = (redis(), tempfile::tempdir().unwrap());
-    // Another thread writes the log, and is late in only some runs.
-    for run in 0..40 {
+    // Another thread writes the log. On an idle machine, it is late in about one run of a hundred.
+    for run in 0..400 {
         let file = if run % 2 == 0 { String::new() } else { format!("--token-file token-{run}") };
         let mut acquire = shell(&format!("bellwether acquire lock-{run} --lease 1m -vv {file} 2>&1"));
         let output = acquire.env("BELLWETHER_STORE", redis.url()).current_dir(&directory).output().unwrap();
