@@ -7,7 +7,7 @@ use super::token;
 
 /// The setting `imports` of a guest.
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]
-#[debug("ImportsConfig({authority:?})")]
+#[debug("ImportsConfig({authority:?})")] // The token is a secret.
 pub struct ImportsConfig {
     /// `None` for a backend that is reached by TCP.
     pub socket: Option<PathBuf>,

@@ -27,7 +27,7 @@ pub fn key_id(stored: &[u8]) -> Option<KeyId> {
 
 /// XChaCha20-Poly1305 with one key.
 #[derive(Clone, derive_more::Debug)]
-#[debug("{id:?}")]
+#[debug("{id:?}")] // The key is a secret.
 pub(crate) struct Cipher {
     pub(crate) id: KeyId,
     pub(crate) secret: [u8; 32],

@@ -75,7 +75,6 @@ struct GuestPool {
 #[derive(educe::Educe)]
 #[educe(Default(bound(false)))]
 pub(crate) struct PooledBuild<E> {
-    #[educe(Default = OnceLock::new())]
     copy: OnceLock<Arc<Build<E>>>,
     /// When the period began or will begin, and the starts in it.
     #[educe(Default = Mutex::new((Instant::now(), 0)))]

@@ -16,7 +16,7 @@ const MAX_LARGE: usize = 256 << 10;
 /// The length of an input chooses its place, so that values of different shapes are kept. The first input keeps the place. Later calls
 /// therefore neither allocate nor write to memory that threads share.
 #[derive(Default, derive_more::Debug)]
-#[debug("Samples")]
+#[debug("Samples")] // The values can be secrets.
 pub(super) struct Samples([OnceLock<Bytes>; SMALL + 1]);
 
 impl Samples {

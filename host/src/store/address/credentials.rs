@@ -69,6 +69,7 @@ impl Credentials {
 /// ```
 #[derive(Clone, Debug)]
 #[must_use]
+#[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "nobody else logs in"))]
 pub struct CredentialsProvider(pub(in crate::store) Source);
 
 /// The kinds of sources.
